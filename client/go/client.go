@@ -73,8 +73,6 @@ func Connect(ctx context.Context, addresses []string, options ...ClientOption) (
 // at most once. After a move to another site, a [Lock] is renewed there or lost, a watch yields the state of each key
 // again, and a feed begins again with [FeedReset]. After a promotion the latest writes may be missing.
 //
-// With nodes of version 0.4.0 the client follows only planned switches, and only once a write is refused.
-//
 // If no site can be used, it fails with the error of the first.
 func ConnectSites(ctx context.Context, sites [][]string, options ...ClientOption) (*Client, error) {
 	c := &Client{

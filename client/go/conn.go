@@ -293,7 +293,7 @@ func (c *conn) rejection(code uint16, message string) *Error {
 	err.isStandby = code == codeTooOld && strings.HasPrefix(message, standbyRefusal)
 	if sites := c.peer.client.sites; err.isStandby && sites != nil {
 		err.awaitsPrimary = true
-		err.message += sites.onRefusal(c.peer.stay, message)
+		err.message += sites.onRefusal(c.peer.stay)
 	}
 	return err
 }

@@ -112,8 +112,6 @@ const (
 	siteStartGrace = time.Second
 	// After the refusal of a standby, a call waits this long for a move. The site itself may become the primary too.
 	primaryWait = 100 * time.Millisecond
-	// For this long after a move, a refusal does not name the primary: until it takes over, the new site names the old.
-	takeOverTime = 2 * time.Second
 )
 
 // Pacing at a quota.

@@ -38,7 +38,7 @@ func (c *Client) retryAfter(ctx context.Context, err *Error, terms *retryTerms) 
 	if class == later || attempt > 1 {
 		delay = max(rand.N(doubled(backoffFirst, attempt-1, backoffMax)), err.RetryAfter)
 	}
-	now, isFree := time.Now(), class == elsewhereForFree && attempt == 1 || c.mayBePaused(err)
+	now, isFree := time.Now(), class == elsewhereForFree && attempt == 1
 	delay, fits := fitDelay(delay, err.RetryAfter, terms.deadline.Sub(now))
 	if !fits {
 		return 0, false
@@ -63,12 +63,6 @@ func (c *Client) retryAtPrimary(ctx context.Context, err *Error, deadline time.T
 	}
 	c.reportRetry(ctx, err)
 	return primaryWait, true
-}
-
-// mayBePaused reports whether a refusal may be that of a primary which has paused for a switch. A node of version 0.4.0
-// answers as busy then, and the calls that wait would exhaust the budget. Its cluster has no offset.
-func (c *Client) mayBePaused(err *Error) bool {
-	return err.Kind == ErrBusy && c.sites != nil && c.topology.Load().stay.sinceOffset.Load() == 0
 }
 
 // fitDelay fits a delay into the time that is left, or returns false if no retry fits. It never shrinks below asked.

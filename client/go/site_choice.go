@@ -1,9 +1,6 @@
 package rondo
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
 // siteChoice decides which of several sites a client uses ("The choice of the site" in docs/spec/sites.md). It has no
 // I/O, clock or lock.
@@ -13,10 +10,9 @@ import (
 //  1. The client moves only within the family: the clusters that links connect with the one at which it has started.
 //  2. It moves only to a primary, and never to an earlier term.
 //  3. Both hold once its cluster has had a link, and is no separate copy. Until then it gives way to any such primary.
-//
-// Nodes of version 0.4.0 state no role. The refusal of the current site names the primary instead.
 type siteChoice struct {
-	sites []listedSite
+	// reports has an element for each site. It is nil unless the latest probe has succeeded.
+	reports []*siteReport
 	// current is the index of the site in use, and accepted the last accepted report of its cluster. That is nil before
 	// the start.
 	current  int
@@ -24,27 +20,18 @@ type siteChoice struct {
 	family   map[uint64]bool
 }
 
-type listedSite struct {
-	addresses []string
-	// report is nil unless the latest probe has succeeded.
-	report *siteReport
-	// named has the addresses of the primary according to a refusal. They count only for this site's next probe: the
-	// roles may change again, and during a handover each site names the other.
-	named []string
-}
-
 // firstEligible returns the site at which the client may start, or -1.
 func (c *siteChoice) firstEligible() int {
 	first := -1
-	for index, site := range c.sites {
-		if site.report == nil || index > 0 && site.report.hasNeverHadALink() {
+	for index, report := range c.reports {
+		if report == nil || index > 0 && report.hasNeverHadALink() {
 			continue
 		}
 		if first < 0 {
 			first = index
 		}
-		chosen := c.sites[first].report
-		if chosen.isSeparate && !site.report.isSeparate || chosen.isProvisional() && site.report.isEstablished() {
+		chosen := c.reports[first]
+		if chosen.isSeparate && !report.isSeparate || chosen.isProvisional() && report.isEstablished() {
 			first = index
 		}
 	}
@@ -63,39 +50,26 @@ func (c *siteChoice) start() bool {
 	return true
 }
 
-// onRefusal takes the message with which the current site has refused a request as a standby.
-func (c *siteChoice) onRefusal(message string) {
-	_, list, _ := strings.Cut(message, " primary at ")
-	var named []string
-	for _, text := range strings.Split(list, ",") {
-		if address, err := withPort(text); err == nil {
-			named = append(named, address)
-		}
-	}
-	c.setNamed(named)
-}
-
 // onProbe takes a site's report, or nil if its probe has failed. It returns true if the client must move.
 func (c *siteChoice) onProbe(index int, report *siteReport) bool {
-	site := &c.sites[index]
-	named := site.named
-	if site.report, site.named = report, nil; report == nil || c.accepted == nil {
+	c.reports[index] = report
+	if report == nil || c.accepted == nil {
 		return false
 	}
 	// The current site may run on copies of the disks of the cluster that has answered.
-	current := c.sites[c.current].report
+	current := c.reports[c.current]
 	isAtTwin := current != nil && current.isSeparate && !report.isSeparate
 	isLater := report.clusterID == c.accepted.clusterID && report.topology.epoch >= c.accepted.topology.epoch
 	if isLater && c.counts(report) && !isAtTwin {
 		c.accepted = report
 	}
 	hasGivenWay := c.giveWay()
-	return c.followTerms() || hasGivenWay || c.followRefusal(index, named)
+	return c.followTerms() || hasGivenWay
 }
 
 // objection says why the client would not move to a site that answers. It is empty if it would.
 func (c *siteChoice) objection(index int) string {
-	switch r := c.sites[index].report; {
+	switch r := c.reports[index]; {
 	case r == nil || !r.hasRole || c.accepted == nil:
 		return ""
 	case !c.counts(r):
@@ -112,8 +86,8 @@ func (c *siteChoice) counts(r *siteReport) bool {
 }
 
 func (c *siteChoice) giveWay() bool {
-	index := slices.IndexFunc(c.sites, func(site listedSite) bool {
-		return site.report != nil && site.report.isPrimary && site.report.isEstablished()
+	index := slices.IndexFunc(c.reports, func(report *siteReport) bool {
+		return report != nil && report.isPrimary && report.isEstablished()
 	})
 	if index < 0 || !c.accepted.isProvisional() {
 		return false
@@ -126,8 +100,8 @@ func (c *siteChoice) giveWay() bool {
 func (c *siteChoice) followTerms() bool {
 	c.growFamily()
 	best := -1
-	for index, site := range c.sites {
-		if c.isCandidate(site.report) && (best < 0 || site.report.outranks(c.sites[best].report)) {
+	for index, report := range c.reports {
+		if c.isCandidate(report) && (best < 0 || report.outranks(c.reports[best])) {
 			best = index
 		}
 	}
@@ -141,9 +115,9 @@ func (c *siteChoice) growFamily() {
 	isInFamily := func(clusterID uint64) bool { return c.family[clusterID] }
 	for size := 0; size < len(c.family); {
 		size = len(c.family)
-		for _, site := range c.sites {
-			if c.counts(site.report) && slices.ContainsFunc(site.report.clusters(), isInFamily) {
-				c.addToFamily(site.report.clusters()...)
+		for _, report := range c.reports {
+			if c.counts(report) && slices.ContainsFunc(report.clusters(), isInFamily) {
+				c.addToFamily(report.clusters()...)
 			}
 		}
 	}
@@ -156,24 +130,9 @@ func (c *siteChoice) isCandidate(r *siteReport) bool {
 		(!r.hasNeverHadALink() || slices.Contains(own.related, r.clusterID))
 }
 
-func (c *siteChoice) followRefusal(index int, named []string) bool {
-	r, addresses := c.sites[index].report, c.sites[index].addresses
-	if index == c.current || r.clusterID == c.accepted.clusterID || r.hasRole && (c.accepted.hasRole || !r.isPrimary) {
-		return false
-	}
-	isNamed := slices.ContainsFunc(named, func(address string) bool {
-		return slices.Contains(addresses, address) || r.hasMemberAt(address)
-	})
-	if isNamed {
-		c.choose(index)
-	}
-	return isNamed
-}
-
 func (c *siteChoice) choose(index int) {
-	c.current, c.accepted = index, c.sites[index].report
+	c.current, c.accepted = index, c.reports[index]
 	c.addToFamily(c.accepted.clusterID)
-	c.setNamed(nil)
 }
 
 func (c *siteChoice) addToFamily(clusters ...uint64) {
@@ -181,11 +140,5 @@ func (c *siteChoice) addToFamily(clusters ...uint64) {
 		if len(c.family) < familyMax {
 			c.family[clusterID] = true
 		}
-	}
-}
-
-func (c *siteChoice) setNamed(addresses []string) {
-	for index := range c.sites {
-		c.sites[index].named = addresses
 	}
 }

@@ -1,7 +1,6 @@
 package rondo
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 )
@@ -13,16 +12,9 @@ func reportOf(cluster uint64, role byte, term uint16, related ...uint64) *siteRe
 	return &siteReport{clusterID: cluster, topology: &topology{epoch: 10}, siteFields: fields}
 }
 
-func reportWithoutRole(cluster uint64) *siteReport {
-	return &siteReport{clusterID: cluster, topology: &topology{members: []member{{address: fmt.Sprint("m:", cluster)}}}}
-}
-
-// startWith returns nil if the client cannot start. Site N has the address s:N.
+// startWith returns nil if the client cannot start.
 func startWith(reports ...*siteReport) *siteChoice {
-	c := new(siteChoice)
-	for index, report := range reports {
-		c.sites = append(c.sites, listedSite{addresses: []string{fmt.Sprint("s:", index)}, report: report})
-	}
+	c := &siteChoice{reports: reports}
 	if !c.start() {
 		return nil
 	}
@@ -40,7 +32,6 @@ func TestTheStartChoosesThePrimaryOfTheFirstSitesFamily(t *testing.T) {
 		"unrelated":       {[]*siteReport{reportOf(1, roleStandby, 0, 9), reportOf(2, rolePrimary, 5, 8)}, 0},
 		"first is down":   {[]*siteReport{nil, reportOf(2, roleStandby, 0, 1)}, 1},
 		"never linked":    {[]*siteReport{nil, reportOf(2, rolePrimary, 0)}, -1},
-		"without a role":  {[]*siteReport{nil, reportWithoutRole(2)}, 1},
 		"both promoted":   {[]*siteReport{reportOf(1, 3, 0), reportOf(2, 1, 1, 1), reportOf(3, 1, 1, 1)}, 1},
 		"through a third": {[]*siteReport{reportOf(1, 1, 0), reportOf(3, 1, 2, 2), reportOf(2, 4, 1, 1)}, 1},
 	} {
@@ -64,27 +55,6 @@ func TestTheChoiceDoesNotReturnToAFormerPrimary(t *testing.T) {
 	lagging.topology.epoch--
 	if c.onProbe(0, former) || c.onProbe(1, lagging) || c.onProbe(1, nil) || c.onProbe(0, former) {
 		t.Error("the choice has returned")
-	}
-}
-
-func TestARefusalNamesThePrimaryOnlyForTheNextProbeOfASiteWithoutARole(t *testing.T) {
-	const refusal = standbyRefusal + ": send them to the primary at "
-	c := startWith(reportWithoutRole(1), reportWithoutRole(2), reportWithoutRole(3))
-	c.onRefusal(refusal + "x:1, m:3")
-	if c.onProbe(1, reportWithoutRole(2)) || c.onProbe(2, nil) || c.onProbe(2, reportWithoutRole(3)) {
-		t.Fatal("moved without a current refusal")
-	}
-	c.onRefusal(refusal + "x:1, m:3")
-	if !c.onProbe(2, reportWithoutRole(3)) || !c.family[3] {
-		t.Fatal("not moved to the named member")
-	}
-	c.onRefusal(refusal + "s:1")
-	if c.onProbe(1, reportOf(2, roleStandby, 1, 3)) {
-		t.Fatal("moved to a known standby")
-	}
-	c = startWith(reportOf(1, roleStandby, 0, 9), reportOf(2, rolePrimary, 1))
-	if c.onRefusal(refusal + "s:1"); c.onProbe(1, reportOf(2, rolePrimary, 1)) {
-		t.Error("moved to an unrelated cluster at the primary's address")
 	}
 }
 

@@ -81,7 +81,3 @@ func (r *siteReport) outranks(other *siteReport) bool {
 }
 
 func (r *siteReport) clusters() []uint64 { return append(slices.Clip(r.related), r.clusterID) }
-
-func (r *siteReport) hasMemberAt(address string) bool {
-	return slices.ContainsFunc(r.topology.members, func(m member) bool { return m.address == address })
-}

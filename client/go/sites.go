@@ -25,16 +25,15 @@ type sites struct {
 	// failures has the error of each site's latest probe.
 	failures []*Error
 	// warned has the cause that was last logged for each site.
-	warned  []string
-	movedAt time.Time
+	warned []string
 }
 
 func newSites(c *Client, addresses [][]string) *sites {
 	s := &sites{client: c, addresses: addresses, probed: make(chan struct{}, 1)}
-	for _, site := range addresses {
+	for range addresses {
 		s.wanted, s.failures = append(s.wanted, make(chan struct{}, 1)), append(s.failures, nil)
 		s.warned = append(s.warned, "")
-		s.choice.sites = append(s.choice.sites, listedSite{addresses: site})
+		s.choice.reports = append(s.choice.reports, nil)
 	}
 	return s
 }
@@ -85,8 +84,8 @@ func (s *sites) progress() (hasAll, hasEligible bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	hasAll = true
-	for index, site := range s.choice.sites {
-		hasAll = hasAll && (site.report != nil || s.failures[index] != nil)
+	for index, report := range s.choice.reports {
+		hasAll = hasAll && (report != nil || s.failures[index] != nil)
 	}
 	return hasAll, s.choice.firstEligible() >= 0
 }
@@ -129,7 +128,6 @@ func (s *sites) onProbe(index int, report *siteReport, err *Error) int {
 	s.failures[index] = err
 	if s.choice.onProbe(index, report) {
 		s.client.moveTo(s.addresses[s.choice.current], s.choice.accepted)
-		s.movedAt = time.Now()
 		return s.choice.current
 	}
 	if accepted := s.choice.accepted; accepted != nil {
@@ -170,8 +168,8 @@ func (s *sites) warn() {
 	}
 }
 
-// onRefusal takes the message of a standby. It returns the problems of the sites, as an ending for that message.
-func (s *sites) onRefusal(from *stay, message string) (ending string) {
+// onRefusal takes the refusal of a standby. It returns the problems of the sites, as an ending for its message.
+func (s *sites) onRefusal(from *stay) (ending string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for index := range s.addresses {
@@ -181,9 +179,6 @@ func (s *sites) onRefusal(from *stay, message string) (ending string) {
 	}
 	if from.hasEnded() {
 		return ending
-	}
-	if time.Since(s.movedAt) >= takeOverTime {
-		s.choice.onRefusal(message)
 	}
 	s.probeSoon()
 	return ending

@@ -157,48 +157,6 @@ func TestAChangeWithAnUnknownOutcomeMovesOnlyWithASinceThatIsValidAtAllSites(t *
 	}
 }
 
-func TestAPauseOfASiteWithoutARoleDoesNotExhaustTheBudget(t *testing.T) {
-	sites := startFakeSites(t)
-	for _, n := range sites {
-		n.locked(func() { n.helloEnd = nil })
-	}
-	client := sites.connect(t)
-	sites[0].play(func(r *fakeRequest) bool {
-		if r.op == opPut {
-			r.refuse(2, 0)
-		}
-		return r.op == opPut
-	})
-	var calls []<-chan error
-	keys := client.Keyspace("default")
-	for range 500 {
-		calls = append(calls, inBackground(func() error { return errorOf(keys.Put(ctx, "a", nil)) }))
-	}
-	sites[0].await(t, opPut, retriesSavedMax*3/4)
-	sites[0].play(func(r *fakeRequest) bool {
-		if r.op == opPut {
-			r.reject(codeTooOld, standbyRefusal+": send them to the primary at "+sites[1].address)
-		}
-		return r.op == opPut
-	})
-	sites[1].await(t, opPut, 1)
-	sites[1].play(nil)
-	for _, call := range calls {
-		must(0, early(t, call))
-	}
-}
-
-func TestARefusalJustAfterAMoveDoesNotNameThePrimary(t *testing.T) {
-	s := newSites(new(Client), [][]string{{"a:1"}, {"b:1"}})
-	for movedAt, named := range map[time.Time]int{time.Now().Add(time.Hour): 0, time.Now().Add(-takeOverTime): 1} {
-		s.choice.setNamed(nil)
-		s.movedAt = movedAt
-		if s.onRefusal(new(stay), standbyRefusal+" of the primary at a:1"); len(s.choice.sites[0].named) != named {
-			t.Error(movedAt, s.choice.sites[0].named)
-		}
-	}
-}
-
 func TestASentPutGetsItsReplyAfterAMoveAndThenItsConnectionCloses(t *testing.T) {
 	sites, closed := startFakeSites(t), make(chan error, 16)
 	keys := sites.connect(t, WithHooks(Hooks{Connection: func(address string, isOpen bool) {

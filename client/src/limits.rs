@@ -160,9 +160,6 @@ pub const SITE_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 pub const SITE_PROBE_INTERVAL_MIN: Duration = Duration::from_millis(250);
 /// How long the start of a client waits for the other sites once one can be used.
 pub const SITES_AWAITED_AT_START: Duration = Duration::from_secs(1);
-/// How long after a move a refusal does not count as naming the primary. Until a site of version 0.4.0 has taken over,
-/// it names the former primary, which names it in turn.
-pub const SITE_TAKE_OVER_TIME: Duration = Duration::from_secs(2);
 /// The delay after the refusal of a standby, for a client of several sites. A move to the primary ends it early.
 pub const PRIMARY_RETRY_AFTER: Duration = Duration::from_millis(100);
 

@@ -398,11 +398,8 @@ impl Pool {
     ) -> bool {
         // One node that refuses everything gets a third of the requests of three, which is more than the budget allows.
         let is_first_evasion = attempt == 1 && is_refused_by_one_node(error);
-        let is_free = is_first_evasion
-            || class == RequestClass::Lease
-            || error.rate_delay().is_some()
-            || error.awaits_primary()
-            || self.may_be_paused(error);
+        let is_free =
+            is_first_evasion || class == RequestClass::Lease || error.rate_delay().is_some() || error.awaits_primary();
         let may_retry =
             is_free || *is_paid.get_or_insert_with(|| lock(&self.budget).withdraw(self.started_at.elapsed()));
         if may_retry {

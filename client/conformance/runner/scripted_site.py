@@ -12,13 +12,9 @@ WRITES = ("PUT", "DELETE", "CHANGE", "BATCH_PUT", "BATCH_DELETE", "BATCH_CHANGE"
 
 @dataclass
 class ScriptedSite:
-    # False for nodes of version 0.4.0.
-    has_fields: bool
     role: str = "primary"
     term: int = 0
     related: list[int] = field(default_factory=list)
-    # The addresses that the refusals of a standby name.
-    primary: str = ""
     # The fields of 0.6.0: when the term began, whether it is a separate copy, and the cluster whose feeds go on.
     facts: tuple[int, bool, int | None] | None = None
 
@@ -26,7 +22,7 @@ class ScriptedSite:
         """The optional fields of a HELLO_REPLY, with a move of keys and a sentence that a client must skip."""
         earlier = text("scripted") + bytes(8 + 16 + 28) + struct.pack("<BHIBI", 1, 500, 9, 0, 1) + text("All is well.")
         fields = (ROLES[self.role], self.term, since_offset(self.term), len(self.related), *self.related)
-        return earlier + struct.pack(f"<BHQI{len(self.related)}Q", *fields) * self.has_fields + self._facts()
+        return earlier + struct.pack(f"<BHQI{len(self.related)}Q", *fields) + self._facts()
 
     def _facts(self) -> bytes:
         if self.facts is None:
@@ -37,11 +33,10 @@ class ScriptedSite:
 
     def refusal(self, name: str, hello: bytes) -> bytes | None:
         """The body of the ERROR for the request `name`, on a connection that began with `hello`."""
-        needs_primary = self.has_fields and hello[8 + hello[5] + int.from_bytes(hello[6:8], "little") :] == b"\1"
+        needs_primary = hello[8 + hello[5] + int.from_bytes(hello[6:8], "little") :] == b"\1"
         if self.role == "primary" or name not in WRITES + READS * needs_primary:
             return None
-        ending = f", and follows the primary at {self.primary}" if self.role == "standby" else " to be"
-        message = f"this cluster is a standby{ending}".encode()
+        message = b"this cluster is a standby, and takes no writes"
         return struct.pack("<HHH", 10, 0, len(message)) + message
 
 

@@ -10,11 +10,11 @@ from scripted import OWN_CLUSTER, ScriptedCluster
 from scripted_site import READS, WRITES, ScriptedSite, since_offset
 
 
-def scripted_sites(count: int, has_fields: bool, **settings: int) -> list[ScriptedCluster]:
+def scripted_sites(count: int, **settings: int) -> list[ScriptedCluster]:
     """A primary, and its standbys."""
     sites = [ScriptedCluster(cluster=OWN_CLUSTER + 10 * index, **settings) for index in range(count)]
     for nodes in sites:
-        nodes.site = ScriptedSite(has_fields)
+        nodes.site = ScriptedSite()
         set_role(nodes, "standby", 0, sites[:1])
     set_role(sites[0], "primary", 0, sites[1:])
     return sites
@@ -22,9 +22,8 @@ def scripted_sites(count: int, has_fields: bool, **settings: int) -> list[Script
 
 def set_role(nodes: ScriptedCluster, role: str, term: int, related: list[ScriptedCluster]) -> None:
     assert nodes.site
-    primary = ",".join(node.address for other in related[:1] for node in other.nodes)
     clusters = [other.cluster for other in related]
-    nodes.change_site(replace(nodes.site, role=role, term=term, related=clusters, primary=primary))
+    nodes.change_site(replace(nodes.site, role=role, term=term, related=clusters))
 
 
 def set_facts(nodes: ScriptedCluster, facts: dict[str, str], sites: list[ScriptedCluster]) -> None:

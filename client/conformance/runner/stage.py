@@ -95,8 +95,8 @@ class Stage:
                 numbers_of = {"nodes": 1, "shards": 1, "version": 3, "replicas": 3, "policy": 1}
                 numbers_of |= {name: int(value[0]) for name, value in fields_of(settings).items()}
                 if "sites" in numbers_of:
-                    site_count, has_fields = numbers_of.pop("sites"), bool(numbers_of.pop("site_fields", 1))
-                    self._scripted_sites = sites.scripted_sites(site_count, has_fields, **numbers_of)
+                    site_count = numbers_of.pop("sites")
+                    self._scripted_sites = sites.scripted_sites(site_count, **numbers_of)
                     self._name_sites([[node.address for node in nodes.nodes] for nodes in self._scripted_sites])
                 else:
                     self._scripted_sites = [ScriptedCluster(cluster=OWN_CLUSTER, **numbers_of)]

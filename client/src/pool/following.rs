@@ -7,13 +7,10 @@ use core::time::Duration;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rondo_wire::message::reply::Refusal;
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 use super::Pool;
 use crate::error::{Error, NotOpened};
-use crate::limits::SITE_TAKE_OVER_TIME;
 use crate::login::Login;
 use crate::metrics::ClientMetrics;
 use crate::mutex::lock;
@@ -40,7 +37,6 @@ struct KnownSites {
     problems: Vec<Option<String>>,
     /// The topology that came with each report of the choice.
     welcomes: Vec<Option<Routing>>,
-    moved_at: Option<Instant>,
 }
 
 impl KnownSites {
@@ -81,7 +77,7 @@ impl Pool {
         let welcomes: Vec<_> = outcomes.iter().map(|outcome| outcome.clone()?.ok()).collect();
         listed.remember(&choice);
         let (current, problems) = (AtomicUsize::new(choice.current()), vec![None; outcomes.len()]);
-        let mut known = KnownSites { choice, problems, welcomes, moved_at: None };
+        let mut known = KnownSites { choice, problems, welcomes };
         for (site, outcome) in outcomes.into_iter().enumerate() {
             known.note_problem(site, outcome.and_then(Result::err).map(|error| error.to_string()));
         }
@@ -100,7 +96,7 @@ impl Pool {
     pub(crate) fn on_probe(&self, site: usize, outcome: Result<Routing, Error>) {
         let Some(sites) = &self.sites else { return };
         let (failure, welcome) = (outcome.as_ref().err().map(Error::to_string), outcome.ok());
-        let report = welcome.as_ref().map(|welcome| SiteReport::new(welcome, &sites.listed.addresses()[site]));
+        let report = welcome.as_ref().map(SiteReport::new);
         let known = &mut *lock(&sites.known);
         known.welcomes[site] = welcome;
         if known.choice.on_probe(site, report) {
@@ -116,11 +112,7 @@ impl Pool {
         let is_current = || self.with_any_node(Vec::new()).iter().any(|target| target.address == *address);
         if let Some(message) = error.standby_message() {
             sites.want_probes();
-            let known = &mut *lock(&sites.known);
-            let has_settled = known.moved_at.is_none_or(|at| SITE_TAKE_OVER_TIME <= at.elapsed());
-            if has_settled && is_current() && known.choice.on_refusal(message) {
-                self.move_to(sites, known);
-            }
+            let known = lock(&sites.known);
             let problems = known.problems.iter().flatten().map(|problem| format!("; {problem}"));
             return Error::no_primary(address, problems.fold(message.to_owned(), |text, problem| text + &problem));
         }
@@ -134,8 +126,7 @@ impl Pool {
         error
     }
 
-    fn move_to(&self, sites: &FollowedSites, known: &mut KnownSites) {
-        known.moved_at = Some(Instant::now());
+    fn move_to(&self, sites: &FollowedSites, known: &KnownSites) {
         *self.routing.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(known.current_routing());
         sites.current.store(known.choice.current(), Ordering::Relaxed);
         // A caller that awaits a reply holds its connection, which therefore stays open until then.
@@ -171,13 +162,6 @@ impl Pool {
         let Some(sites) = &self.sites else { return routing.epoch() };
         let known = lock(&sites.known);
         known.choice.since_offset().saturating_add(self.routing().epoch())
-    }
-
-    /// True if `error` may come from the pause of a switch. A node of version 0.4.0 answers as busy then, and the calls
-    /// that wait would exhaust the retry budget.
-    pub(super) fn may_be_paused(&self, error: &Error) -> bool {
-        matches!(error, Error::Refused { refusal: Refusal::Busy, .. })
-            && self.sites.as_ref().is_some_and(|sites| lock(&sites.known).choice.since_offset() == 0)
     }
 
     /// The feed cursors of another site that continue at the current one.

@@ -1,9 +1,9 @@
 //! Chooses the site that a client uses, as a state machine without I/O or clock.
 //!
 //! ```text
-//!                    ╭── a related primary of a later term, or the one that a refusal of 0.4.0 names ──╮
-//!                    ▼                                                                                 │
-//! reports ──start──► current site ─────────────────────────────────────────────────────────────────────╯
+//!                    ╭── a related primary of a later term ──╮
+//!                    ▼                                       │
+//! reports ──start──► current site ───────────────────────────╯
 //! ```
 //! Invariants:
 //!
@@ -14,15 +14,11 @@
 //!    Until then the client gives way to any established primary, because its site may have been built anew.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use rondo_wire::message::site_fields::{FeedHandover, SiteFields, TermFacts};
 
 use crate::limits::SITE_FAMILY_MAX;
 use crate::routing::Routing;
-
-/// The words in the refusal of a standby that the addresses of its primary follow.
-const NAMES_PRIMARY: &str = " primary at ";
 
 /// The answer of a site to a probe: the facts of one `HELLO_REPLY`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,8 +29,6 @@ pub struct SiteReport {
     pub epoch: u64,
     /// `None` if the node runs version 0.4.0 or an earlier one.
     pub fields: Option<SiteFields>,
-    /// The addresses that are listed for the site, and those in its topology.
-    pub addresses: Vec<Arc<str>>,
 }
 
 /// The site that a client uses, and what it knows about the others. Sites are indices into the program's list.
@@ -48,13 +42,12 @@ pub struct SiteChoice {
 }
 
 impl SiteReport {
-    /// Makes the report from the topology of a handshake with a site whose `listed` addresses the program has given.
-    pub fn new(welcome: &Routing, listed: &[Arc<str>]) -> SiteReport {
+    /// Makes the report from the topology of a handshake.
+    pub fn new(welcome: &Routing) -> SiteReport {
         SiteReport {
             cluster_id: welcome.cluster_id(),
             epoch: welcome.epoch(),
             fields: welcome.extras().and_then(|extras| extras.site_fields.clone()),
-            addresses: listed.iter().chain(welcome.addresses()).cloned().collect(),
         }
     }
 
@@ -114,25 +107,6 @@ impl SiteChoice {
     pub fn on_probe(&mut self, site: usize, report: Option<SiteReport>) -> bool {
         self.reports[site] = report;
         self.decide()
-    }
-
-    /// Takes the `message` of a refusal by the current site, and returns true if the client must move. That happens
-    /// only if either site runs version 0.4.0, whose reports show neither role nor relatives.
-    pub fn on_refusal(&mut self, message: &str) -> bool {
-        let Some((_, named)) = message.rsplit_once(NAMES_PRIMARY) else { return false };
-        let is_named = |(site, report): &(usize, &SiteReport)| {
-            let is_other = *site != self.current && report.cluster_id != self.accepted.cluster_id;
-            let may_be_primary =
-                report.fields.as_ref().is_none_or(|it| it.is_primary() && self.accepted.fields.is_none());
-            let has = |address: &str| report.addresses.iter().any(|known| **known == *address);
-            is_other && may_be_primary && named.split(',').any(has)
-        };
-        let Some((site, report)) = listed(&self.reports).find(is_named) else { return false };
-        (self.current, self.accepted) = (site, report.clone());
-        if self.family.len() < SITE_FAMILY_MAX {
-            self.family.insert(self.accepted.cluster_id);
-        }
-        true
     }
 
     /// The site to which all requests go.

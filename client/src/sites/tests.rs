@@ -5,15 +5,11 @@ const A: u64 = 10;
 const B: u64 = 11;
 const C: u64 = 12;
 
-/// A report whose epoch rises with its term. The cluster's only address is its ID.
+/// A report whose epoch rises with its term.
 fn report(cluster_id: u64, role: HelloRole, term: u16, related: &[u64]) -> Option<SiteReport> {
     let fields =
         Some(SiteFields { role, term, since_offset: cluster_id << 32, related: related.to_vec(), term_facts: None });
-    Some(SiteReport { cluster_id, epoch: term.into(), fields, addresses: vec![cluster_id.to_string().into()] })
-}
-
-fn released(cluster_id: u64) -> Option<SiteReport> {
-    report(cluster_id, Primary, 0, &[]).map(|report| SiteReport { fields: None, ..report })
+    Some(SiteReport { cluster_id, epoch: term.into(), fields })
 }
 
 fn at_a() -> SiteChoice {
@@ -41,7 +37,6 @@ fn a_client_starts_at_the_related_primary_of_the_highest_term() {
 fn a_client_moves_only_when_the_standby_has_taken_over() {
     let mut choice = at_a();
     assert!(!choice.on_probe(0, report(A, Standby, 1, &[B])));
-    assert!(!choice.on_refusal("this cluster is a standby, and follows the primary at 11"));
     assert!(!choice.on_probe(0, None));
     assert!(choice.on_probe(1, report(B, Primary, 1, &[A])));
     assert_eq!((choice.current(), choice.cluster_id(), choice.since_offset()), (1, B, B << 32));
@@ -86,19 +81,6 @@ fn a_client_that_replaces_another_keeps_its_term_and_its_family() {
     assert_eq!(resume([None, report(99, Primary, 4, &[]), None]), None);
     assert_eq!(resume([report(A, Primary, 0, &[B]), report(B, Primary, 1, &[A]), None]), Some(1));
     assert_eq!(resume([report(A, Primary, 2, &[B]), None, None]), Some(0));
-}
-
-#[test]
-fn with_released_nodes_a_client_goes_only_to_a_listed_site_that_the_refusal_names() {
-    let refusal =
-        |named| format!("this cluster is a standby, and takes no writes: send them to the primary at {named}");
-    let mut choice = SiteChoice::start(vec![released(A), released(B), released(C)]).expect("a site");
-    assert!(!choice.on_probe(1, report(B, Standby, 3, &[A])));
-    for message in [refusal("99"), refusal("11"), refusal("10"), "this cluster is a standby to be".to_owned()] {
-        assert!(!choice.on_refusal(&message), "{message}");
-    }
-    assert!(choice.on_refusal(&refusal("98,12")));
-    assert_eq!((choice.current(), choice.since_offset(), choice.is_related(A)), (2, 0, true));
 }
 
 #[test]

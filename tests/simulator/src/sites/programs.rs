@@ -92,7 +92,7 @@ impl Programs {
         let (cluster_id, epoch, verdict) =
             (topology.cluster_id, topology.epoch, &node.shards()[0].driver.site_notice().verdict);
         let fields = Some(topology.site.fields((cluster_id, &topology.history()), verdict));
-        (!self.random.happens(LOSSES)).then_some(SiteReport { cluster_id, epoch, fields, addresses: Vec::new() })
+        (!self.random.happens(LOSSES)).then_some(SiteReport { cluster_id, epoch, fields })
     }
 
     fn arrival(&mut self, now: Instant) -> Instant {

@@ -246,7 +246,7 @@ final class Cluster implements EventLoop.Host {
 
     /** Returns the delay before the next attempt, or {@link RetryPolicy#NEVER}. A paid one is outside the budget. */
     long retryDelay(RondoException error, boolean isRepeatable, int attempt, long deadline, boolean isPaid) {
-        long delay = isPaid || mayBePaused(error)
+        long delay = isPaid
                 ? retries.paidDelay(error, isRepeatable, attempt, now(), deadline)
                 : retries.delay(error, isRepeatable, attempt, now(), deadline);
         if (delay != RetryPolicy.NEVER) {
@@ -299,14 +299,6 @@ final class Cluster implements EventLoop.Host {
         List.copyOf(connections).forEach(connection -> connection.fail(closed().withOutcomeUnknown(true)));
         sockets.releaseAll();
         workers.close();
-    }
-
-    /**
-     * Whether a refusal may be that of a primary which has paused for a switch. A node of version 0.4.0 answers as busy
-     * then, and the calls that wait would exhaust the budget. Its cluster has no offset.
-     */
-    private boolean mayBePaused(RondoException error) {
-        return error.kind() == ErrorKind.BUSY && sites != null && stay.sinceOffset == 0;
     }
 
     private void reset() {

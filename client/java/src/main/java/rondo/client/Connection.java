@@ -345,7 +345,7 @@ final class Connection implements EventLoop.Handler {
         if (cluster.sites == null) {
             return RondoException.standbyRefusal(message, false);
         }
-        cluster.sites.onRefusal(peer.stay, reported.message());
+        cluster.sites.onRefusal(peer.stay);
         return RondoException.standbyRefusal(message + cluster.sites.problems(), true);
     }
 

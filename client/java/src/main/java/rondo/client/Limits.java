@@ -120,8 +120,6 @@ final class Limits {
     static final long SITE_START_GRACE = SECOND;
     /** After the refusal of a standby, a call waits this long for a move. That site may become the primary too. */
     static final long PRIMARY_WAIT = 100 * MILLISECOND;
-    /** For this long after a move, a refusal does not name the primary: until it takes over, that names the old one. */
-    static final long TAKE_OVER_TIME = 2 * SECOND;
 
     // Quotas, as in "Rules for clients" of docs/spec/wire.md.
     /** A busy node with a delay between these refuses because of a rate. */

@@ -193,8 +193,6 @@ public final class RondoClient implements AutoCloseable {
          * feed begins again with {@link FeedEvent.Reset}. So does a feed whose cursor is of another site. After a
          * promotion the latest writes may be missing.
          *
-         * <p>With nodes of version 0.4.0 the client follows only planned switches, and only once a write is refused.
-         *
          * @param addresses HOST or HOST:PORT of any nodes of the site; the default port is 7600
          * @return this builder
          */

@@ -1,10 +1,8 @@
 package rondo.client;
 
 import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.HashSet;
 import java.util.List;
-import java.util.Objects;
 import java.util.Set;
 
 /**
@@ -18,12 +16,8 @@ import java.util.Set;
  *   <li>It moves only to a primary, and never to an earlier term.
  *   <li>Both hold once its cluster has had a link, and is no separate copy. Until then it gives way to any such primary.
  * </ol>
- *
- * Nodes of version 0.4.0 state no role. The refusal of the current site names the primary instead.
  */
 final class SiteChoice {
-    private static final String BEFORE_ADDRESSES = " primary at ";
-
     final List<Site> sites;
     final Set<Long> family = new HashSet<>();
     /** The site in use, and the last accepted report of its cluster. Both are null before the start. */
@@ -41,21 +35,12 @@ final class SiteChoice {
         boolean isSeparate() {
             return fields.facts().isSeparate();
         }
-
-        boolean hasMemberAt(Address address) {
-            return topology.members.stream().anyMatch(member -> address.equals(Address.parse(member.address())));
-        }
     }
 
     static final class Site {
         final List<Address> addresses;
         /** Null unless the latest probe has succeeded. */
         Report report;
-        /**
-         * The addresses of the primary according to a refusal. They count only for this site's next probe: the roles
-         * may change again, and during a handover each site names the other.
-         */
-        private List<Address> named = List.of();
 
         Site(List<Address> addresses) {
             this.addresses = addresses;
@@ -91,18 +76,9 @@ final class SiteChoice {
         return first != null;
     }
 
-    /** Takes the message with which the current site has refused a request as a standby. */
-    void onRefusal(String message) {
-        int at = message.indexOf(BEFORE_ADDRESSES);
-        String list = at < 0 ? "" : message.substring(at + BEFORE_ADDRESSES.length());
-        setNamed(Arrays.stream(list.split(",")).map(Address::parse).filter(Objects::nonNull).toList());
-    }
-
     /** Takes a site's report, or null if its probe has failed. Returns true if the client must move. */
     boolean onProbe(Site site, Report report) {
-        List<Address> named = site.named;
         site.report = report;
-        site.named = List.of();
         if (report == null || accepted == null) {
             return false;
         }
@@ -113,7 +89,7 @@ final class SiteChoice {
             accepted = report;
         }
         boolean hasGivenWay = giveWay();
-        return followTerms() || hasGivenWay || followRefusal(site, named);
+        return followTerms() || hasGivenWay;
     }
 
     /** Says why the client would not move to a site that answers. Returns null if it would. */
@@ -179,33 +155,15 @@ final class SiteChoice {
                 && (report.fields.outranks(own) || report.fields.term() == own.term() && !own.isPrimary());
     }
 
-    private boolean followRefusal(Site site, List<Address> named) {
-        Report report = site.report;
-        if (site == current || report.clusterId == accepted.clusterId
-                || report.fields.hasRole() && (accepted.fields.hasRole() || !report.fields.isPrimary())) {
-            return false;
-        }
-        boolean isNamed = named.stream().anyMatch(at -> site.addresses.contains(at) || report.hasMemberAt(at));
-        if (isNamed) {
-            choose(site);
-        }
-        return isNamed;
-    }
-
     private void choose(Site site) {
         current = site;
         accepted = site.report;
         addToFamily(accepted.clusterId);
-        setNamed(List.of());
     }
 
     private void addToFamily(long clusterId) {
         if (family.size() < Limits.FAMILY_MAX) {
             family.add(clusterId);
         }
-    }
-
-    private void setNamed(List<Address> addresses) {
-        sites.forEach(site -> site.named = addresses);
     }
 }

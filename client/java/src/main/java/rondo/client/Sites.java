@@ -23,7 +23,6 @@ final class Sites {
     private EventLoop.Timer grace;
     /** The site of the last complete move. It differs from the choice only after a failed turn of the loop. */
     private SiteChoice.Site movedTo;
-    private long movedAt;
 
     /** Runs the probes of one site, one at a time. */
     private final class Prober {
@@ -103,13 +102,10 @@ final class Sites {
         probers.forEach(Prober::probe);
     }
 
-    /** Takes the message of a standby. */
-    void onRefusal(Stay from, String message) {
+    /** Takes the refusal of a standby. */
+    void onRefusal(Stay from) {
         if (from.hasEnded) {
             return;
-        }
-        if (now() - movedAt >= Limits.TAKE_OVER_TIME) {
-            choice.onRefusal(message);
         }
         probers.forEach(Prober::probeSoon);
     }
@@ -142,7 +138,6 @@ final class Sites {
     private void onProbe(SiteChoice.Site site, SiteChoice.Report report) {
         if (choice.onProbe(site, report)) {
             move();
-            movedAt = now();
             Log.write(Level.INFO, "the client has moved to the primary at " + choice.current.addresses, null);
         } else if (movedTo != null) {
             cluster.stay.sinceOffset = choice.accepted.fields().sinceOffset();

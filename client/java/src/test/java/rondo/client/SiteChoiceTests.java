@@ -7,10 +7,8 @@ import java.util.List;
 import java.util.stream.IntStream;
 import rondo.client.SiteChoice.Report;
 
-/** The rules by which a client chooses its site. Site N has the address s:N, and cluster N a member at m:N. */
+/** The rules by which a client chooses its site. */
 final class SiteChoiceTests {
-    private static final String REFUSAL = "this cluster is a standby: send them to the primary at ";
-
     public void theStartChoosesThePrimaryOfTheFirstSitesFamily() {
         expect(0, chosen(primary(1, 0, 2L), standby(2, 0, 1L)));
         expect(1, chosen(standby(1, 1, 2L), primary(2, 1, 1L)));
@@ -22,7 +20,6 @@ final class SiteChoiceTests {
 
     public void withoutTheFirstSiteTheStartAvoidsAClusterThatNeverHadALink() {
         expect(1, chosen(null, standby(2, 0, 1L)));
-        expect(1, chosen(null, withoutRole(2)));
         expect(-1, chosen(null, primary(2, 0)));
     }
 
@@ -33,20 +30,6 @@ final class SiteChoiceTests {
         Report lagging = report(2, 9, standby(2, 0, 1L).fields());
         expect(false, probe(choice, 0, former) || probe(choice, 1, lagging) || probe(choice, 1, null)
                 || probe(choice, 0, former));
-    }
-
-    public void aRefusalNamesThePrimaryOnlyForTheNextProbeOfASiteWithoutARole() {
-        SiteChoice choice = startWith(withoutRole(1), withoutRole(2), withoutRole(3));
-        choice.onRefusal(REFUSAL + "x:1, m:3");
-        expect(false, probe(choice, 1, withoutRole(2)) || probe(choice, 2, null) || probe(choice, 2, withoutRole(3)));
-        choice.onRefusal(REFUSAL + "x:1, m:3");
-        expect(true, probe(choice, 2, withoutRole(3)) && choice.family.contains(3L));
-        choice.onRefusal(REFUSAL + "s:1");
-        expect(false, probe(choice, 1, standby(2, 1, 3L)));
-
-        SiteChoice withRoles = startWith(standby(1, 0, 9L), primary(2, 1));
-        withRoles.onRefusal(REFUSAL + "s:1");
-        expect(false, probe(withRoles, 1, primary(2, 1)));
     }
 
     public void theFamilyIsBounded() {
@@ -93,10 +76,6 @@ final class SiteChoiceTests {
 
     private static Report standby(long cluster, int term, Long... related) {
         return report(cluster, 10, new SiteFields(true, false, term, 0, Arrays.asList(related)));
-    }
-
-    private static Report withoutRole(long cluster) {
-        return report(cluster, 10, SiteFields.NONE);
     }
 
     private static Report report(long cluster, long epoch, SiteFields fields) {

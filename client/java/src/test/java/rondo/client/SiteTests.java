@@ -109,22 +109,6 @@ final class SiteTests {
         }
     }
 
-    public void aPauseOfASiteWithoutARoleDoesNotExhaustTheBudget() throws Exception {
-        try (TwoSites sites = new TwoSites(1)) {
-            sites.first.helloEnd = new byte[0];
-            sites.second.helloEnd = new byte[0];
-            sites.first.script = request -> ScriptedNode.refusal(ErrorKind.BUSY, 0);
-            var keys = sites.keys(Integer.MAX_VALUE).async();
-            var puts = Stream.generate(() -> keys.put("a", "v")).limit(500).toList();
-            eventually("refused", () -> sites.first.items() > Limits.RETRIES_SAVED_MAX * 3 / 4);
-            String refusal = "this cluster is a standby of the primary at " + sites.second.address();
-            sites.first.script = request -> ScriptedNode.rejection(refusal);
-            eventually("moved", () -> sites.second.items() > 0);
-            sites.second.script = sites.second::normal;
-            puts.forEach(AllTests::await);
-        }
-    }
-
     public void aCallFailsWithARetryableRefusalIfNoSiteTakesOver() throws Exception {
         try (TwoSites sites = new TwoSites(1); RondoClient patient = connect(sites.builder())) {
             var hasty = sites.keys(1);
