@@ -21,16 +21,15 @@ import (
 //  2. Each request gets at most one reply, sent under mu to a channel that has capacity for it. So the reader never
 //     blocks, and nothing is sent after abandon has returned.
 type conn struct {
-	peer    *peer
-	slot    *slot
-	raw     net.Conn
-	socket  net.Conn // raw, or TLS on top of it
-	in      *bufio.Reader
-	version byte
-	limits  nodeLimits
-	report  *siteReport // only of a probe
-	wake    chan struct{}
-	closed  chan struct{}
+	peer   *peer
+	slot   *slot
+	raw    net.Conn
+	socket net.Conn // raw, or TLS on top of it
+	in     *bufio.Reader
+	limits nodeLimits
+	report *siteReport // only of a probe
+	wake   chan struct{}
+	closed chan struct{}
 
 	mu         sync.Mutex
 	out        []byte
@@ -80,14 +79,6 @@ type reply struct {
 	doubt   *Error
 }
 
-// since returns the first protocol version that has the request with its options.
-func (r request) since() byte {
-	if r.op.isWrite() && r.body[2] == expiryTime {
-		return 4
-	}
-	return r.op.since()
-}
-
 // send queues a request, and may wait while the connection is full. After an error nothing was sent.
 func (c *conn) send(ctx context.Context, r request, replies chan<- reply, mayWait bool) (uint32, *Error) {
 	for {
@@ -114,9 +105,6 @@ func (c *conn) send(ctx context.Context, r request, replies chan<- reply, mayWai
 
 // trySend queues a request, unless it returns an error or a channel on which to wait for capacity.
 func (c *conn) trySend(r request, replies chan<- reply) (uint32, <-chan struct{}, *Error) {
-	if c.version < r.since() {
-		return 0, nil, c.failure(ErrRejected, "this node is too old for the request: upgrade it", nil)
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil {

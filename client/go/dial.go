@@ -203,7 +203,7 @@ func (d *dialing) greet(raw net.Conn) (g greeting, err error) {
 	if op != opHello.reply() || in.invalid || version < 1 || version > protocolVersionMax {
 		return g, fmt.Errorf("%w to HELLO", errInvalid)
 	}
-	c.version, c.limits, c.heardAt = version, limits, time.Now()
+	c.limits, c.heardAt = limits, time.Now()
 	c.clock, c.pingedAt, c.usedAt = nodeClock{millis: clock, at: c.heardAt}, c.heardAt, c.heardAt
 	return greeting{conn: c, clusterID: clusterID, shards: shards, topology: t}, nil
 }

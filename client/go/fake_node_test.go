@@ -14,7 +14,7 @@ import (
 )
 
 // fakeNode is a node on the loopback interface. It keeps registers without expiry, and answers as a test tells it.
-// By default it speaks version 2, which has no watches.
+// By default it rejects the requests of watches.
 type fakeNode struct {
 	address string
 
@@ -22,7 +22,6 @@ type fakeNode struct {
 	// members has the addresses that the topology names.
 	members    []string
 	cluster    uint64
-	version    byte
 	unanswered uint32
 	tls        *tls.Config
 	epoch      uint64
@@ -60,7 +59,7 @@ func startFakeNode(t *testing.T) *fakeNode {
 
 func fakeNodeAt(t *testing.T, listener net.Listener) *fakeNode {
 	n := &fakeNode{address: listener.Addr().String(), cluster: 7, unanswered: 1024, values: map[string][]byte{}}
-	n.members, n.version, n.epoch = []string{n.address}, 2, 1
+	n.members, n.epoch = []string{n.address}, 1
 	t.Cleanup(func() {
 		listener.Close()
 		n.disconnect()
@@ -178,12 +177,16 @@ func (r *fakeRequest) answer() { r.answerFirst(1<<20, nil) }
 
 // answerFirst answers that many items of a batch, and refuses the others.
 func (r *fakeRequest) answerFirst(count int, refusal []byte) {
+	if r.op == opChanges || r.op == opWatchGet {
+		r.reject(4, "unknown opcode")
+		return
+	}
 	n := r.node
 	var body []byte
 	n.locked(func() {
 		switch r.op {
 		case opHello:
-			body = le.AppendUint64([]byte{n.version, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0}, n.cluster)
+			body = le.AppendUint64([]byte{protocolVersionMax, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0}, n.cluster)
 			body = le.AppendUint64(body, 1000)
 			for _, limit := range []uint32{8 << 20, 4096, 1 << 20, 16448, 1024, n.unanswered, 60000} {
 				body = le.AppendUint32(body, limit)

@@ -63,17 +63,6 @@ func (o opcode) isWrite() bool { return opPut <= o&^opBatch && o&^opBatch <= opC
 // hasOptions reports whether the body begins with options, and so has a deadline at offset 4.
 func (o opcode) hasOptions() bool { return o >= opGet && o != opChanges }
 
-// since returns the first protocol version that has the request.
-func (o opcode) since() byte {
-	switch o {
-	case opKeys:
-		return 2
-	case opChanges, opWatchGet:
-		return 3
-	}
-	return 1
-}
-
 // appendFrame appends a frame. The deadline is stored only in requests with options.
 func appendFrame(out []byte, op opcode, id, deadline uint32, body []byte) []byte {
 	start := len(out)

@@ -143,7 +143,7 @@ func (w *lockWaiter) awaitAbsent(ctx context.Context, key string, last *[]byte) 
 	defer cancel()
 	for state, err := range w.keyspace.watch(ctx, []string{key}, lockWaiterRenewal, nil) {
 		if err != nil {
-			// Without watches, as with nodes of version 0.1.0, the waiter polls.
+			// While the watch fails, the waiter polls.
 			w.pause(ctx)
 			break
 		}

@@ -76,7 +76,7 @@ func TTL(ttl time.Duration) Option {
 // KeepExpiry gives the value of [Keyspace.Update] or [Keyspace.PutIf] the expiry time of the one that it replaces, or
 // none if that has none. A [TTL] then applies only if the key is absent. Other calls ignore the option.
 //
-// It costs PutIf a read. Nodes of version 0.2.0 cannot keep an expiry: the call fails with [ErrRejected].
+// It costs PutIf a read.
 func KeepExpiry() Option {
 	return func(o options) options { o.keepsExpiry = true; return o }
 }

@@ -11,7 +11,6 @@ func TestUndeliveredEventsNeedBoundedMemoryAndNoneIsLost(t *testing.T) {
 	const streams, keys = 8, 8 * readsPerShardMax
 	node := startFakeNode(t)
 	state := append(make([]byte, 28), fakeAnswer(statusFound, make([]byte, 1<<20))...)
-	node.locked(func() { node.version = 3 })
 	node.play(func(r *fakeRequest) bool {
 		if r.op == opWatchGet {
 			r.reply(opWatchGetReply, state)

@@ -215,9 +215,6 @@ func TestTheWaitForALockOutlastsRefusals(t *testing.T) {
 
 func TestAWatchAndAFeedLeaveTheirLongPollsAtAMove(t *testing.T) {
 	sites := startFakeSites(t)
-	for _, n := range sites {
-		n.locked(func() { n.version = 3 })
-	}
 	sites[0].ignore(opChanges)
 	client := sites.connect(t)
 	keys := client.Keyspace("default")

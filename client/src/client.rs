@@ -364,7 +364,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// See [`Error`]. If a node's version is too old to list keys, the error names that node.
+    /// See [`Error`].
     pub async fn keys(&self, wanted: &KeysWanted, options: &Options) -> Result<Keys, Error> {
         keys::list(&self.pool, wanted, options).await
     }

@@ -13,9 +13,8 @@ use std::sync::Arc;
 
 use rondo_wire::lateness::Awaited;
 use rondo_wire::limits::{PASSWORD_BYTES_MAX, USER_NAME_BYTES_MAX};
-use rondo_wire::message::hello::EXPIRY_TIME_SINCE_VERSION;
+use rondo_wire::message::ErrorCode;
 use rondo_wire::message::reply::Refusal;
-use rondo_wire::message::{ErrorCode, WATCH_SINCE_VERSION};
 use rondo_wire::now;
 use rondo_wire::watch::FollowerQuery;
 use tokio::net::TcpStream;
@@ -59,8 +58,6 @@ struct Waiter {
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
     address: Arc<str>,
-    /// The protocol version of the connection.
-    version: u8,
     commands: mpsc::Sender<Command>,
     /// One permit for each byte that the queue has left for large requests.
     queue_bytes: Arc<Semaphore>,
@@ -79,11 +76,10 @@ impl Connection {
     ) -> Result<(Connection, Routing), Error> {
         let address = target.address.clone();
         let (opened, routing) = Opening::with_target(target, login, cluster, &health.look_up).await?;
-        let version = opened.session.version();
         let (commands, queue) = mpsc::channel(QUEUED_PER_CONNECTION_MAX);
         tokio::spawn(Task::new(opened, address.clone(), queue, health, metrics.count_connection(), permit).run());
         let queue_bytes = Arc::new(Semaphore::new(QUEUED_BYTES_PER_CONNECTION_MAX));
-        Ok((Connection { address, version, commands, queue_bytes }, routing))
+        Ok((Connection { address, commands, queue_bytes }, routing))
     }
 
     /// Returns the topology from a handshake with the node at `address`, whichever cluster it belongs to.
@@ -95,25 +91,14 @@ impl Connection {
     /// Sends a request and waits for its reply. Waits slightly longer than `deadline` (by `ANSWER_GRACE`), so that the
     /// server's own timeout reply can arrive.
     pub(crate) async fn ask(&self, ask: Ask, deadline: Instant) -> Result<Answer, Error> {
-        if self.version < EXPIRY_TIME_SINCE_VERSION
-            && let Ask::Data { request, .. } = &ask
-            && request.options().is_ttl_absolute
-            && request.options().ttl.is_some()
-        {
-            return Err(Error::request_refused(&self.address, "this node cannot keep an expiry yet: upgrade it"));
-        }
         match self.ask_any(ask, deadline).await? {
             AnyAnswer::Public(answer) => Ok(answer),
             AnyAnswer::Watch(_) => Err(wrong_kind()),
         }
     }
 
-    /// Sends a watch request and waits for its reply, like `ask`. Fails without sending if the node's version does not
-    /// support watches.
+    /// Sends a watch request and waits for its reply, like `ask`.
     pub(crate) async fn ask_watch(&self, query: FollowerQuery, deadline: Instant) -> Result<WatchReply, Error> {
-        if self.version < WATCH_SINCE_VERSION {
-            return Err(Error::request_refused(&self.address, "this node cannot watch keys yet: upgrade it"));
-        }
         match self.ask_any(Ask::Watch(query), deadline).await? {
             AnyAnswer::Watch(reply) => Ok(reply),
             AnyAnswer::Public(Answer::Data(Err(error))) => Err(error),
@@ -246,7 +231,7 @@ impl Opening {
             // No request is sent before the handshake completes, so an error here means that nothing changed.
             if opening.read().map_err(not_reached)? {
                 let now = opening.clock(Instant::now());
-                opening.session.next_completed(now).map_err(|error| not_welcome(address, login, error))?;
+                opening.session.next_completed(now).map_err(|error| not_welcome(address, error))?;
             }
         }
         Ok(opening)
@@ -283,14 +268,9 @@ fn is_too_long(user: &str, password: &str) -> bool {
 }
 
 /// Converts a failed handshake to the error for the caller.
-fn not_welcome(address: &Arc<str>, login: &Login, error: SessionError) -> Error {
+fn not_welcome(address: &Arc<str>, error: SessionError) -> Error {
     match error {
         SessionError::Rejected { code: ErrorCode::Authentication, reason } => Error::login_refused(address, reason),
-        // Older nodes reject a hello with a login as malformed.
-        SessionError::Rejected { code: ErrorCode::Malformed, .. } if login.user().is_some() => Error::node_refused(
-            address,
-            "the node does not support users: upgrade the node, or connect without a login",
-        ),
         error => unreachable(address, format!("invalid handshake response: {error}")),
     }
 }
@@ -494,10 +474,9 @@ impl Task {
 fn hand_over(waiter: Waiter, answer: AnyAnswer, address: &Arc<str>) {
     let answer = match answer {
         AnyAnswer::Public(Answer::NotUnderstood(error)) => Err(match error.code {
-            ErrorCode::PeerTooOld | ErrorCode::TooManyConnections => Error::request_refused(address, error.message),
-            // Assume that the unknown opcode is `KEYS`. Of the requests that an older release may not know, only `KEYS`
-            // is ever sent to it.
-            ErrorCode::UnknownOpcode => Error::request_refused(address, "this node cannot list keys yet: upgrade it"),
+            ErrorCode::PeerTooOld | ErrorCode::TooManyConnections | ErrorCode::UnknownOpcode => {
+                Error::request_refused(address, error.message)
+            }
             code => Error::Rejected { address: address.clone(), reason: format!("{code:?}: {}", error.message).into() },
         }),
         answer => Ok(answer),

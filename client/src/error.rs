@@ -128,7 +128,7 @@ pub enum BadInput {
 const LOGIN_REFUSED: &str = "login refused: ";
 /// The prefix of the reason in `Error::Rejected` when this client has refused a node.
 const NODE_REFUSED: &str = "not connected: ";
-/// The prefix of the reason in `Error::Rejected` when a node's version is too old for the request.
+/// The prefix of the reason in `Error::Rejected` when a request was refused, and the connection stays open.
 const REQUEST_REFUSED: &str = "refused: ";
 /// The prefix of the reason in `Error::Rejected` when a client of several sites has asked one that is not the primary.
 const NO_PRIMARY: &str = "no primary: ";

@@ -178,7 +178,7 @@ impl Options {
     /// the expiry time of the value that it replaces, or none if that has none. Of several siblings the first to expire
     /// counts. [`Options::ttl`] then applies only if the key is absent. Other calls ignore this option.
     ///
-    /// It costs a change an additional read. Nodes of version 0.2.0 refuse such a write, and nothing changes.
+    /// It costs a change an additional read.
     ///
     /// ```
     /// use rondo_client::Options;
@@ -208,9 +208,6 @@ impl Options {
 
     /// Gives a put or delete in an `lww` keyspace the earliest time that is later than its context. It then replaces
     /// the version that was read, and loses against any concurrent write. Other keyspaces ignore this.
-    ///
-    /// A node of version 0.5.0 or earlier closes the connection, or writes with the current time if the write is
-    /// forwarded to it.
     #[must_use]
     pub fn backdated(mut self, is_backdated: bool) -> Options {
         self.is_backdated = is_backdated;

@@ -58,7 +58,7 @@ async fn requests_that_have_timed_out_in_a_stuck_queue_are_bounded_in_bytes() {
     let ((commands, _stuck), alive) = (mpsc::channel(QUEUED_PER_CONNECTION_MAX), Arc::new(AtomicUsize::new(0)));
     let queue_bytes = Arc::new(Semaphore::new(QUEUED_BYTES_PER_CONNECTION_MAX));
     let (connection, mut puts) =
-        (Connection { address: target().address, version: 1, commands, queue_bytes }, tokio::task::JoinSet::new());
+        (Connection { address: target().address, commands, queue_bytes }, tokio::task::JoinSet::new());
     for _ in 0..40 {
         alive.fetch_add(1, Ordering::SeqCst);
         let value = Bytes::from_owner(CountedValue(vec![0; VALUE_BYTES], Arc::clone(&alive)));

@@ -173,7 +173,7 @@ impl Waiter {
     }
 
     /// Waits until the lock may be free, and tries to acquire it. If the watch fails, waits for one backoff delay
-    /// instead. For example, nodes of version 0.1.0 do not support watches.
+    /// instead.
     async fn attempt_when_free(&mut self) -> Result<Option<Grant>, Error> {
         // Force a fresh read. Another client may have acquired and released the lock since the last event. The watch
         // would then see no change, and would never report that the lock is free.

@@ -63,8 +63,6 @@ pub struct Session<T> {
     is_reading_clock: bool,
     late_answers: u64,
     admin: Option<AdminPort>,
-    /// The protocol version; 0 before the handshake completes.
-    version: u8,
 }
 
 /// The id of a request, unique among those in flight on its connection.
@@ -113,7 +111,6 @@ impl<T> Session<T> {
             is_reading_clock: false,
             late_answers: 0,
             admin: None,
-            version: 0,
         }
     }
 
@@ -129,10 +126,6 @@ impl<T> Session<T> {
     /// The server's admin port. `None` before the handshake completes, and with protocol version 1.
     pub fn admin_port(&self) -> Option<&AdminPort> {
         self.admin.as_ref()
-    }
-
-    pub(crate) fn version(&self) -> u8 {
-        self.version
     }
 
     /// Appends a single-key request to `out`. The cluster starts no work on it after the deadline `until`.
@@ -351,7 +344,7 @@ impl<T> Session<T> {
         }
         let routing = Routing::new(hello.cluster_id, hello.topology)?.with_health(hello.troubles, hello.extras);
         self.in_flight_max = self.in_flight_max.min(hello.limits.in_flight_max.max(1) as usize);
-        (self.admin, self.version) = (hello.admin, hello.version);
+        self.admin = hello.admin;
         self.stage = SessionStage::Open(Box::new(routing));
         Ok(())
     }

@@ -374,8 +374,10 @@ impl Node {
                     true
                 });
             }
-            // The handshake announces version 1, in which a client must not send this.
-            ClientMessage::Changes(_) | ClientMessage::Standby(_) => return false,
+            ClientMessage::Changes(_) | ClientMessage::Standby(_) => {
+                let message = "the fake server has neither watches nor standbys".to_owned();
+                ErrorReply { code: ErrorCode::UnknownOpcode, ends_connection: false, message }.encode(id, out);
+            }
             ClientMessage::Batch(batch) => {
                 return self.misbehave(id, batch.items.len() as u64, out).unwrap_or_else(|| {
                     let refused = |refusal| DataReply::Refused { refusal, retry_after: None };

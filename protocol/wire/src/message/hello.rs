@@ -20,8 +20,6 @@ use crate::now::Instant;
 use crate::trouble::Troubles;
 
 pub const PROTOCOL_VERSION: u8 = 5;
-/// The first version of the client protocol in which a write can name its time of expiry.
-pub const EXPIRY_TIME_SINCE_VERSION: u8 = 4;
 /// The oldest supported version of the client protocol. Clients and nodes of different versions work together during an
 /// upgrade.
 pub const PROTOCOL_VERSION_MIN: u8 = 1;

@@ -60,8 +60,8 @@ pub enum FollowerQuery {
 pub enum FollowerFailure {
     /// A failure that may clear up without intervention, such as a lost connection.
     Transient,
-    /// A failure that is likely to persist, such as a node whose version is too old for watches. The client skips the
-    /// usual grace period before it reports the watch as stalled.
+    /// A failure that is likely to persist, such as a refused login or certificate. The client skips the usual
+    /// grace period before it reports the watch as stalled.
     Lasting,
 }
 

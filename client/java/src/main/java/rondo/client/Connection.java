@@ -47,8 +47,7 @@ final class Connection implements EventLoop.Handler {
     private Dial dial;
     private SelectionKey key;
     private Transport transport;
-    /** The protocol version; 0 until the connection is open. */
-    private int version;
+    private boolean wasOpened;
     private int lastId;
     private boolean isFlushDue;
     private long heardAt;
@@ -107,7 +106,7 @@ final class Connection implements EventLoop.Handler {
         key.attach(this);
         transport = handshake.transport;
         in.bytes(handshake.in.toArray());
-        version = hello.version();
+        wasOpened = true;
         limits = hello.limits();
         clock = hello.clock();
         heardAt = now();
@@ -130,15 +129,11 @@ final class Connection implements EventLoop.Handler {
     }
 
     boolean isOpen() {
-        return version != 0 && error == null;
+        return wasOpened && error == null;
     }
 
     boolean canSend() {
         return isOpen() && unanswered.size() < limits.unanswered() && out.size < Limits.UNWRITTEN_BYTES_MAX;
-    }
-
-    boolean supports(Request<?> request) {
-        return request.since() <= version;
     }
 
     int load() {
@@ -203,7 +198,7 @@ final class Connection implements EventLoop.Handler {
         } else {
             Transport.close(transport.socket);
         }
-        peer.onClosed(this, version != 0);
+        peer.onClosed(this, wasOpened);
         RondoException ofWrites = reason.withOutcomeUnknown(reason.isOutcomeUnknown());
         List<Unanswered<?>> lost = List.copyOf(unanswered.values());
         unanswered.clear();

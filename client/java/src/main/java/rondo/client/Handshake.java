@@ -35,7 +35,7 @@ final class Handshake implements EventLoop.Handler {
     private boolean isClosed;
 
     /** A decoded HELLO_REPLY. Only a probe reads the site fields. */
-    record Hello(int version, int shards, long clusterId, long clock, NodeLimits limits, Topology topology,
+    record Hello(int shards, long clusterId, long clock, NodeLimits limits, Topology topology,
             SiteFields site) {}
 
     Handshake(Cluster cluster, Dial dial, Connection connection, Access.Details details, InetAddress address) {
@@ -181,7 +181,7 @@ final class Handshake implements EventLoop.Handler {
         Decoder.require(1 <= version && version <= Connection.VERSION_MAX, "the node has chosen an unknown version");
         Topology topology = new Topology(body);
         SiteFields site = connection.peer.stay.isProbe ? SiteFields.decode(body) : SiteFields.NONE;
-        return new Hello(version, shards, clusterId, clock, limits, topology, site);
+        return new Hello(shards, clusterId, clock, limits, topology, site);
     }
 
     private void checkTime() {

@@ -81,7 +81,7 @@ public final class Keyspace<K, V> implements KeyspaceOperations<K, V> {
      * Gives the value of {@link #update} or {@link #putIf} the expiry time of the one that it replaces, or none if that
      * has none. A TTL then applies only if the key is absent. Other calls ignore the option.
      *
-     * <p>It costs {@code putIf} a read. With nodes of version 0.2.0 the call fails with {@link ErrorKind#REJECTED}.
+     * <p>It costs {@code putIf} a read.
      *
      * @return a keyspace with this option
      */

@@ -135,7 +135,7 @@ final class LockWaiter {
             }
             return true;
         } catch (RondoException error) {
-            // Without watches, as with nodes of version 0.1.0, the waiter polls.
+            // While the watch fails, the waiter polls.
             pause();
             return false;
         }

@@ -2,33 +2,30 @@ package rondo.client;
 
 /** The requests of the protocol. */
 enum Opcode {
-    HELLO(0x01, 0x41, 1),
-    PING(0x02, 0x42, 1),
-    TOPOLOGY(0x03, 0x43, 1),
-    GET(0x10, 0x50, 1),
-    PUT(0x11, 0x50, 1),
-    DELETE(0x12, 0x50, 1),
-    CHANGE(0x13, 0x50, 1),
-    KEYS(0x14, 0x51, 2),
-    CHANGES(0x15, 0x52, 3),
-    WATCH_GET(0x16, 0x53, 3),
-    BATCH_GET(0x18, 0x58, 1),
-    BATCH_PUT(0x19, 0x58, 1),
-    BATCH_DELETE(0x1a, 0x58, 1),
-    BATCH_CHANGE(0x1b, 0x58, 1);
+    HELLO(0x01, 0x41),
+    PING(0x02, 0x42),
+    TOPOLOGY(0x03, 0x43),
+    GET(0x10, 0x50),
+    PUT(0x11, 0x50),
+    DELETE(0x12, 0x50),
+    CHANGE(0x13, 0x50),
+    KEYS(0x14, 0x51),
+    CHANGES(0x15, 0x52),
+    WATCH_GET(0x16, 0x53),
+    BATCH_GET(0x18, 0x58),
+    BATCH_PUT(0x19, 0x58),
+    BATCH_DELETE(0x1a, 0x58),
+    BATCH_CHANGE(0x1b, 0x58);
 
     static final int DATA_REPLY = 0x50;
     static final int ERROR = 0x7f;
 
     final int code;
     final int reply;
-    /** The first protocol version that has the request. */
-    final int since;
 
-    Opcode(int code, int reply, int since) {
+    Opcode(int code, int reply) {
         this.code = code;
         this.reply = reply;
-        this.since = since;
     }
 
     Opcode batched() {

@@ -180,9 +180,6 @@ final class Race<T> {
             boolean isPlain = kind == ErrorKind.REJECTED || kind == ErrorKind.UNREACHABLE || kind == ErrorKind.CLOSED;
             RondoException error = connection.error;
             fail(null, isPlain ? error : new RondoException(ErrorKind.UNREACHABLE, "cannot send", error));
-        } else if (!connection.supports(request)) {
-            String reason = connection.peer.name + ": this node is too old for the request: upgrade it";
-            fail(null, new RondoException(ErrorKind.REJECTED, reason));
         } else if (request.deadline() <= now() || isCancelled.getAsBoolean()) {
             fail(null, new RondoException(ErrorKind.NOT_SENT, "the request timed out before it was sent"));
         } else if (!hasSent && request.isPaced() && generation != cluster.gate.window.generation) {

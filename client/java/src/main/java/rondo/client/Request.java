@@ -16,11 +16,6 @@ record Request<T>(Opcode opcode, byte[] body, long deadline, int reads, Parser<T
         return opcode.hasOptions() && !isUrgent;
     }
 
-    /** The first protocol version that has the request with its options. */
-    int since() {
-        return opcode.isWrite() && body[2] == Options.EXPIRY_TIME ? 4 : opcode.since;
-    }
-
     /** Throws the {@link RondoException} of a refusal or an unknown outcome. */
     interface Parser<T> {
         T parse(Decoder body, String address) throws Decoder.Malformed;
