@@ -70,9 +70,7 @@ func (c *call) split(operations []*operation, r round) (frames []*frame) {
 		r.stay, r.startAt = t.stay, time.Time{}
 	}
 	for _, o := range operations {
-		if !o.moveTo(t, c.keyspace) {
-			continue
-		}
+		o.moveTo(t, c.keyspace)
 		to := c.client.aimAt(t, o.token, o.preference)
 		g := group{to.route[0], to.route[0].shardOf(to.vnode), o.op, o.action}
 		f := last[g]

@@ -31,6 +31,8 @@ const (
 // standbyRefusal begins the message by which the refusal of a standby differs from other errors with codeTooOld.
 const standbyRefusal = "this cluster is a standby"
 
+const tooOld = "the cluster has a node that is too old for this client: upgrade the cluster to 0.6.0 first"
+
 var errNoHandshake = fmt.Errorf("no handshake within %v", connectTimeout)
 
 // dialing is one attempt to connect to a shard, at all IP addresses of its node.
@@ -172,6 +174,7 @@ func (d *dialing) greet(raw net.Conn) (g greeting, err error) {
 	} else if d.login != "" && !d.client.mayGetPlainPassword(d.host, raw) {
 		return g, failure(ErrRejected, "the password is not sent to another machine without TLS: use WithCAFile")
 	}
+	// With the lowest version any node replies, so that the error can name the step if the node is too old.
 	hello := le.AppendUint16([]byte{1, protocolVersionMax}, d.shard)
 	hello = append(hello, byte(min(len(d.login), 1)), byte(len(clientName)))
 	hello = append(le.AppendUint16(hello, uint16(len(d.login))), clientName+d.login...)
@@ -197,11 +200,19 @@ func (d *dialing) greet(raw net.Conn) (g greeting, err error) {
 	version, _, shards, _ := in.u8(), in.take(3), in.u16(), in.take(6)
 	clusterID, clock, limits, _ := in.u64(), in.u64(), in.nodeLimits(), in.text()
 	t := in.topology()
-	if c.peer.stay.isProbe {
-		c.report = &siteReport{clusterID, t, limits, in.siteFields()}
-	}
 	if op != opHello.reply() || in.invalid || version < 1 || version > protocolVersionMax {
 		return g, fmt.Errorf("%w to HELLO", errInvalid)
+	}
+	site := in.siteFields()
+	if len(site.related) > relatedClustersMax {
+		return g, fmt.Errorf("%w to HELLO", errInvalid)
+	}
+	// The reply of a node before 0.6.0 ends early. A node of 0.6.0 reports a member of 0.4.0 or earlier by an offset of 0.
+	if in.invalid || site.sinceOffset&validAtAllSites == 0 {
+		return g, failure(ErrRejected, tooOld)
+	}
+	if c.peer.stay.isProbe {
+		c.report = &siteReport{clusterID, t, limits, site}
 	}
 	c.limits, c.heardAt = limits, time.Now()
 	c.clock, c.pingedAt, c.usedAt = nodeClock{millis: clock, at: c.heardAt}, c.heardAt, c.heardAt

@@ -114,3 +114,17 @@ func TestAProxyOnThisMachineGetsNoPlainPasswordForAnother(t *testing.T) {
 	}
 	connectTo(t, []string{"localhost"}, WithDialer(node.pipeTo), WithLogin("shop", "secret"))
 }
+
+func TestAClusterThatIsTooOldIsRejected(t *testing.T) {
+	end := fakeHelloEnd(rolePrimary, 0)
+	withoutOffset := fakeHelloEnd(rolePrimary, 0)
+	clear(withoutOffset[len(end)-(8+4+8+1+1):])
+	for _, helloEnd := range [][]byte{nil, end[:len(end)-(8+1+1)], withoutOffset} {
+		node := startFakeNode(t)
+		node.locked(func() { node.helloEnd = helloEnd })
+		eventually(t, "rejected", func() bool {
+			_, err := Connect(ctx, []string{node.address}, quiet)
+			return errors.Is(err, ErrRejected) && strings.Contains(err.Error(), "upgrade the cluster to 0.6.0")
+		})
+	}
+}

@@ -60,6 +60,7 @@ func startFakeNode(t *testing.T) *fakeNode {
 func fakeNodeAt(t *testing.T, listener net.Listener) *fakeNode {
 	n := &fakeNode{address: listener.Addr().String(), cluster: 7, unanswered: 1024, values: map[string][]byte{}}
 	n.members, n.epoch = []string{n.address}, 1
+	n.helloEnd = fakeHelloEnd(rolePrimary, 0)
 	t.Cleanup(func() {
 		listener.Close()
 		n.disconnect()

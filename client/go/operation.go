@@ -86,10 +86,7 @@ func (c *call) repeat(ctx context.Context, o *operation, buffer []byte) []byte {
 	for t := (turn{1, c.rank}); ; {
 		pass, err := c.client.passGate(ctx, 1, t.rank, c.began, c.deadline)
 		r, known := reply{err: err}, c.client.topology.Load()
-		if !o.moveTo(known, c.keyspace) {
-			c.client.gate.leave(pass, gateOutcome{})
-			return buffer
-		}
+		o.moveTo(known, c.keyspace)
 		if err == nil {
 			buffer = o.appendItem(c.appendTo(buffer[:0], o.op, c.needsTTL(o)), c.keyspace)
 			to, ctx := c.client.aimAt(known, o.token, o.preference), ctx
@@ -141,19 +138,16 @@ func (c *call) prepare(ctx context.Context, o *operation) *Error {
 	return nil
 }
 
-// moveTo prepares an operation for the site of a topology, unless its previous attempt went there too. It returns false
-// if the operation must end with its unknown outcome.
+// moveTo prepares an operation for the site of a topology, unless its previous attempt went there too.
 //
 // A register that does not remember a change takes since as the proof that the change is new. So a change that may have
-// taken effect keeps its since, and stays at its site unless that is valid at all sites.
-func (o *operation) moveTo(t *topology, keyspace string) bool {
+// taken effect keeps its since, which is valid at all sites.
+func (o *operation) moveTo(t *topology, keyspace string) {
 	if o.stay == t.stay {
-		return true
+		return
 	}
 	if isDoubtful := o.result.err != nil && o.result.err.outcomeUnknown; !isDoubtful {
 		o.since = t.stay.sinceOffset.Load() + t.epoch
-	} else if o.op == opChange && o.since&validAtAllSites == 0 {
-		return false
 	}
 	// Two coordinators would compete for a register, so its replicas keep their order.
 	info, _ := t.keyspace(keyspace)
@@ -161,7 +155,6 @@ func (o *operation) moveTo(t *topology, keyspace string) bool {
 		o.equals, o.prefersRack = info.replicas, o.op == opGet
 	}
 	o.stay, o.hasOneReplica = t.stay, info.replicas == 1 || len(t.members) == 1
-	return true
 }
 
 // skip completes a prepared delete that covers no value, and returns whether it has. A node would take its empty

@@ -70,11 +70,11 @@ func (c *siteChoice) onProbe(index int, report *siteReport) bool {
 // objection says why the client would not move to a site that answers. It is empty if it would.
 func (c *siteChoice) objection(index int) string {
 	switch r := c.reports[index]; {
-	case r == nil || !r.hasRole || c.accepted == nil:
+	case r == nil || c.accepted == nil:
 		return ""
 	case !c.counts(r):
 		return "it is a separate copy of the data"
-	case c.accepted.hasRole && !c.family[r.clusterID]:
+	case !c.family[r.clusterID]:
 		return "its cluster is not linked with the one in use"
 	}
 	return ""
@@ -125,7 +125,7 @@ func (c *siteChoice) growFamily() {
 
 func (c *siteChoice) isCandidate(r *siteReport) bool {
 	own := c.accepted
-	return c.counts(r) && r.isPrimary && own.hasRole && c.family[r.clusterID] && r.clusterID != own.clusterID &&
+	return c.counts(r) && r.isPrimary && c.family[r.clusterID] && r.clusterID != own.clusterID &&
 		(r.outranks(own) || r.term == own.term && !own.isPrimary) &&
 		(!r.hasNeverHadALink() || slices.Contains(own.related, r.clusterID))
 }

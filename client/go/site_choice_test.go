@@ -8,7 +8,7 @@ import (
 const roleStandby = 4
 
 func reportOf(cluster uint64, role byte, term uint16, related ...uint64) *siteReport {
-	fields := siteFields{hasRole: true, isPrimary: role <= rolePaused, term: term, related: related}
+	fields := siteFields{isPrimary: role <= rolePaused, term: term, related: related}
 	return &siteReport{clusterID: cluster, topology: &topology{epoch: 10}, siteFields: fields}
 }
 
@@ -68,14 +68,12 @@ func TestTheFamilyIsBounded(t *testing.T) {
 	}
 }
 
-func TestSiteFieldsAreAbsentOrComplete(t *testing.T) {
+func TestSiteFieldsAreValidOnlyIfComplete(t *testing.T) {
 	end := fakeHelloEnd(rolePaused, 3, 7, 8)
-	fieldsAt := len(end) - (1 + 2 + 8 + 4 + 2*8)
 	for length := range len(end) + 1 {
 		d := decoder{rest: end[:length]}
 		fields := d.siteFields()
-		if isComplete := length == len(end); d.invalid != (length > fieldsAt && !isComplete) ||
-			fields.hasRole != (length > fieldsAt) ||
+		if isComplete := length == len(end); d.invalid == isComplete ||
 			isComplete && (!fields.isPrimary || fields.term != 3 || !slices.Equal(fields.related, []uint64{7, 8})) {
 			t.Errorf("%d bytes: %+v", length, fields)
 		}

@@ -24,14 +24,14 @@ func startFakeSites(t *testing.T) fakeSites {
 
 // fakeHelloEnd returns the fields after the topology, of a node that moves keys and has a sentence about a standby.
 func fakeHelloEnd(role byte, term uint16, related ...uint64) []byte {
-	out := append(make([]byte, 1+2+8), "\x050.5.0"...)
+	out := append(make([]byte, 1+2+8), "\x050.6.0"...)
 	out = append(append(out, make([]byte, 8+16+28)...), "\x01moving\x00\x01\x00\x00\x00\x04late"...)
 	out = le.AppendUint64(le.AppendUint16(append(out, role), term), fakeOffset(term))
 	out = le.AppendUint32(out, uint32(len(related)))
 	for _, cluster := range related {
 		out = le.AppendUint64(out, cluster)
 	}
-	return out
+	return append(out, make([]byte, 8+1+1)...)
 }
 
 func fakeOffset(term uint16) uint64 { return validAtAllSites + uint64(term)*1000 }
@@ -71,10 +71,6 @@ func (s fakeSites) connect(t *testing.T, options ...ClientOption) (client *Clien
 // dropChanges ends the connection of each change, so that its outcome is unknown.
 func (n *fakeNode) dropChanges() {
 	n.play(func(r *fakeRequest) bool { return r.op&^opBatch == opChange && r.socket.Close() == nil })
-}
-
-func (n *fakeNode) forgetOffset() {
-	n.locked(func() { clear(n.helloEnd[len(n.helloEnd)-8-4-8:][:8]) })
 }
 
 func TestCallsWaitThroughASwitchOutsideTheBudgetAndTheAttempts(t *testing.T) {
@@ -129,30 +125,23 @@ func TestACallFailsWithARetryableRefusalIfNoSiteTakesOver(t *testing.T) {
 	}
 }
 
-func TestAChangeWithAnUnknownOutcomeMovesOnlyWithASinceThatIsValidAtAllSites(t *testing.T) {
+func TestAChangeWithAnUnknownOutcomeMovesAsTheSameItem(t *testing.T) {
 	for _, op := range []opcode{opChange, opChange + opBatch} {
-		for _, hasOffset := range []bool{true, false} {
-			sites := startFakeSites(t)
-			if sites[0].dropChanges(); !hasOffset {
-				sites[0].forgetOffset()
+		sites := startFakeSites(t)
+		sites[0].dropChanges()
+		keys := sites.connect(t).Keyspace("registers")
+		call := inBackground(func() error {
+			if op == opChange {
+				return errorOf(keys.Add(ctx, "n", 1))
 			}
-			keys := sites.connect(t).Keyspace("registers")
-			call := inBackground(func() error {
-				if op == opChange {
-					return errorOf(keys.Add(ctx, "n", 1))
-				}
-				return errorOf(keys.Batch(ctx, []Op{PutOp("n", nil, nil)}))
-			})
-			first := sites[0].await(t, op, 1)[0].items()[0]
-			sites.switchTo(1, 1)
-			err, moved := early(t, call), sites[1].received(op)
-			if !hasOffset && (!errors.Is(err, ErrOutcomeUnknown) || len(moved) > 0) {
-				t.Errorf("without an offset: %v, and %d changes", err, len(moved))
-			}
-			if hasOffset && (err != nil || first.since != fakeOffset(0)+2 ||
-				fmt.Sprint(moved[0].items()[0]) != fmt.Sprint(first)) {
-				t.Errorf("with an offset: %v, after %+v", err, first)
-			}
+			return errorOf(keys.Batch(ctx, []Op{PutOp("n", nil, nil)}))
+		})
+		first := sites[0].await(t, op, 1)[0].items()[0]
+		sites.switchTo(1, 1)
+		must(0, early(t, call))
+		moved := sites[1].received(op)[0].items()[0]
+		if first.since != fakeOffset(0)+2 || fmt.Sprint(moved) != fmt.Sprint(first) {
+			t.Errorf("%+v after %+v", moved, first)
 		}
 	}
 }

@@ -21,7 +21,6 @@ use rondo_wire::message::BatchKind;
 use rondo_wire::message::client_message::batch_item_bytes;
 use rondo_wire::message::reply::Refusal;
 use rondo_wire::message::request::{Action, Change, Condition, DataRequest, RequestOptions};
-use rondo_wire::message::site_fields::SINCE_OF_ALL_SITES;
 use rondo_wire::register::Version;
 use rondo_wire::ring::ObjectKey;
 use rondo_wire::view::ConflictPolicy;
@@ -237,17 +236,16 @@ fn is_doubtful(result: &Result<Outcome, Error>) -> bool {
 /// Prepares the open changes for the site to which the client has moved, and whose `since` is given.
 ///
 /// A change that `may_be_applied` keeps its `since`, by which the register notices that it may have forgotten the
-/// change. If only the old site understands that number, the change is given up, and keeps its unknown outcome.
+/// change. That number is valid at all sites.
 #[cold]
-fn prepare_for_new_site(open: &mut Vec<Open>, since: u64, may_be_applied: impl Fn(usize) -> bool) {
-    open.retain_mut(|open| match &mut open.request {
-        DataRequest::Change { change, .. } if may_be_applied(open.place) => SINCE_OF_ALL_SITES <= change.since,
-        DataRequest::Change { change, .. } => {
+fn prepare_for_new_site(open: &mut [Open], since: u64, may_be_applied: impl Fn(usize) -> bool) {
+    for open in open {
+        if let DataRequest::Change { change, .. } = &mut open.request
+            && !may_be_applied(open.place)
+        {
             change.since = since;
-            true
         }
-        _ => true,
-    });
+    }
 }
 
 /// Takes the last `count` operations.

@@ -271,6 +271,7 @@ fn is_too_long(user: &str, password: &str) -> bool {
 fn not_welcome(address: &Arc<str>, error: SessionError) -> Error {
     match error {
         SessionError::Rejected { code: ErrorCode::Authentication, reason } => Error::login_refused(address, reason),
+        SessionError::Rejected { code: ErrorCode::Version, reason } => Error::node_refused(address, reason),
         error => unreachable(address, format!("invalid handshake response: {error}")),
     }
 }

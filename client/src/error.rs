@@ -67,7 +67,7 @@ pub enum Error {
     /// The server closed the connection with an error, or rejected the request.
     ///
     /// This error is also returned if the node refuses the login, has a certificate that the client refuses, belongs to
-    /// another cluster, is too old for the request, or belongs to a standby ([`Error::is_standby`]). In these cases
+    /// another cluster, is older than rondo 0.6.0, or belongs to a standby ([`Error::is_standby`]). In these cases
     /// nothing was executed, and [`Error::changed`] is [`Changed::Nothing`].
     #[error("{address}{} {reason}", if is_entry_refused(reason) { ":" } else { " ended the connection:" })]
     Rejected {

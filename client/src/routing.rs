@@ -68,14 +68,13 @@ impl Routing {
         self.sync
     }
 
-    /// The health problems of the node that supplied this topology, as reported in its handshake. Empty for protocol
-    /// version 1.
+    /// The health problems of the node that supplied this topology, as reported in its handshake.
     pub fn troubles(&self) -> Troubles {
         self.troubles
     }
 
     /// Extra handshake data from the node that supplied this topology: its software version, the backup age, and the
-    /// health problems reported by other members. `None` if that node runs version 0.1.0.
+    /// health problems reported by other members. `None` if the topology is from a later refresh.
     pub fn extras(&self) -> Option<&HelloExtras> {
         self.extras.as_ref()
     }

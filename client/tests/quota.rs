@@ -11,6 +11,7 @@ use bytes::BytesMut;
 use rondo_client::retry::RetryPolicy;
 use rondo_client::{Changed, Client, Error, KeysWanted, Operation, QuotaRefusal, Refusal};
 use rondo_wire::limits::FRAME_BODY_BYTES_MAX;
+use rondo_wire::message::hello::PROTOCOL_VERSION;
 use rondo_wire::message::reply::DataReply;
 use rondo_wire::message::{
     ClientMessage, Decoded, Limits, ServerHello, TopologyReply, decode_client, encode_data_reply, encode_pong,
@@ -76,7 +77,7 @@ fn node_id() -> NodeId {
 fn welcome() -> ServerHello {
     let ring = Ring::lay_out(VNodeBits::new(6).expect("valid"), vec![RingNode::new("n", "rack")]).expect("a ring");
     ServerHello {
-        version: 1,
+        version: PROTOCOL_VERSION,
         node: node_id(),
         node_name: "n".to_owned(),
         cluster_id: 7,
@@ -87,7 +88,7 @@ fn welcome() -> ServerHello {
         topology: TopologyReply::new(1, &ring, &[Keyspace::new("default", 1, ConflictPolicy::Lww)], |_| {}),
         admin: None,
         troubles: Default::default(),
-        extras: None,
+        extras: Some(Default::default()),
     }
 }
 

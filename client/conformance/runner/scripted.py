@@ -16,6 +16,7 @@ from scripted_site import ScriptedSite
 
 # An address of this process alone, so that no other program takes over a port that a scenario has closed.
 HOST = f"127.{1 + os.getpid() % 250}.{1 + os.getpid() // 250 % 250}.252"
+VERSION = 5
 VNODE_BITS = 10
 RACKS = "xxyyz" * 5
 NODE_NAMES = [f"n{digit}" for digit in "0123456789abcdefghijk"]
@@ -60,13 +61,11 @@ class Node:
 
 
 class ScriptedCluster:
-    def __init__(
-        self, nodes: int, shards: int, version: int, replicas: int, policy: int, cluster: int, **limits: int
-    ) -> None:
+    def __init__(self, nodes: int, shards: int, replicas: int, policy: int, cluster: int, **limits: int) -> None:
         self.cluster = cluster
-        self.site: ScriptedSite | None = None
+        self.site = ScriptedSite()
         self.limits = LIMITS | limits
-        self.shards, self.version, self.replicas, self.epoch = shards, version, replicas, 1
+        self.shards, self.replicas, self.epoch = shards, replicas, 1
         self.policies = {keyspace: policy for keyspace, _, _ in token_vectors()} | {"carts": 2, "registers": REGISTERS}
         self.feeds = ScriptedFeeds()
         self.registers: ScriptedRegisters | None = None
@@ -170,7 +169,7 @@ class ScriptedCluster:
                 with self._lock:
                     request = Request(index, shard, NAMES[opcode], body, self.clock(), cluster)
                     self.requests.append(request)
-                    if self.site and not node.is_hung and (error := self.site.refusal(request.name, hello)):
+                    if not node.is_hung and (error := self.site.refusal(request.name, hello)):
                         connection.sendall(frame(ERROR, number, error))
                         continue
                     behaviour = ["ignore"] if node.is_hung else self._behaviour(request.name)
@@ -258,11 +257,10 @@ class ScriptedCluster:
 
         if name == "HELLO":
             node = NODE_IDS[request.node]
-            head = (min(self.version, body[1]), request.shard, self.shards, node, request.cluster, request.clock)
+            head = (min(VERSION, body[1]), request.shard, self.shards, node, request.cluster, request.clock)
             limits = struct.pack("<7I", *self.limits.values())
-            later = bytes(11 if head[0] > 1 else 0) + (self.site.end_of_hello() if self.site else b"")
-            own_name = text(NODE_NAMES[request.node])
-            return 0x41, struct.pack("<HHHxxIQQ", *head) + limits + own_name + self._topology() + later
+            rest = text(NODE_NAMES[request.node]) + self._topology() + self.site.end_of_hello()
+            return 0x41, struct.pack("<HHHxxIQQ", *head) + limits + rest
         if name == "PING":
             return 0x42, struct.pack("<Q", request.clock) + body
         if name == "TOPOLOGY":

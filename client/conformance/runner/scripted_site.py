@@ -15,18 +15,17 @@ class ScriptedSite:
     role: str = "primary"
     term: int = 0
     related: list[int] = field(default_factory=list)
-    # The fields of 0.6.0: when the term began, whether it is a separate copy, and the cluster whose feeds go on.
-    facts: tuple[int, bool, int | None] | None = None
+    # When the term began, whether it is a separate copy, and the cluster whose feeds continue.
+    facts: tuple[int, bool, int | None] = (0, False, None)
 
     def end_of_hello(self) -> bytes:
-        """The optional fields of a HELLO_REPLY, with a move of keys and a sentence that a client must skip."""
-        earlier = text("scripted") + bytes(8 + 16 + 28) + struct.pack("<BHIBI", 1, 500, 9, 0, 1) + text("All is well.")
+        """What follows the topology in a HELLO_REPLY, with a move of keys and a sentence that a client must skip."""
+        earlier = bytes(1 + 2 + 8) + text("scripted") + bytes(8 + 16 + 28)
+        earlier += struct.pack("<BHIBI", 1, 500, 9, 0, 1) + text("All is well.")
         fields = (ROLES[self.role], self.term, since_offset(self.term), len(self.related), *self.related)
         return earlier + struct.pack(f"<BHQI{len(self.related)}Q", *fields) + self._facts()
 
     def _facts(self) -> bytes:
-        if self.facts is None:
-            return b""
         began, is_separate, former = self.facts
         handover = b"\0" if former is None else struct.pack("<BQQQQ", 1, former, 0, 0, 1)
         return struct.pack("<Q?", began, is_separate) + handover

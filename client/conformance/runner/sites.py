@@ -7,34 +7,30 @@ from frames import change_id_offset
 from ledger import Ledger
 from real import RealCluster
 from scripted import OWN_CLUSTER, ScriptedCluster
-from scripted_site import READS, WRITES, ScriptedSite, since_offset
+from scripted_site import READS, WRITES, since_offset
 
 
 def scripted_sites(count: int, **settings: int) -> list[ScriptedCluster]:
     """A primary, and its standbys."""
     sites = [ScriptedCluster(cluster=OWN_CLUSTER + 10 * index, **settings) for index in range(count)]
     for nodes in sites:
-        nodes.site = ScriptedSite()
         set_role(nodes, "standby", 0, sites[:1])
     set_role(sites[0], "primary", 0, sites[1:])
     return sites
 
 
 def set_role(nodes: ScriptedCluster, role: str, term: int, related: list[ScriptedCluster]) -> None:
-    assert nodes.site
     clusters = [other.cluster for other in related]
     nodes.change_site(replace(nodes.site, role=role, term=term, related=clusters))
 
 
 def set_facts(nodes: ScriptedCluster, facts: dict[str, str], sites: list[ScriptedCluster]) -> None:
-    assert nodes.site
     former = sites[int(facts["feeds"])].cluster if "feeds" in facts else None
     nodes.change_site(replace(nodes.site, facts=(int(facts.get("began", 0)), "separate" in facts, former)))
 
 
 def switch(sites: list[ScriptedCluster], to: ScriptedCluster) -> None:
-    former = next(nodes for nodes in sites if nodes.site and nodes.site.role == "primary")
-    assert former.site
+    former = next(nodes for nodes in sites if nodes.site.role == "primary")
     term, to.registers = former.site.term + 1, former.registers
     set_role(former, "standby", term, [to])
     set_role(to, "primary", term, [former])

@@ -92,7 +92,7 @@ class Stage:
             case ["increasing", *numbers]:
                 require(list(map(int, numbers)) == sorted(set(map(int, numbers))), f"they are {numbers}")
             case ["scripted", *settings]:
-                numbers_of = {"nodes": 1, "shards": 1, "version": 5, "replicas": 3, "policy": 1}
+                numbers_of = {"nodes": 1, "shards": 1, "replicas": 3, "policy": 1}
                 numbers_of |= {name: int(value[0]) for name, value in fields_of(settings).items()}
                 if "sites" in numbers_of:
                     site_count = numbers_of.pop("sites")

@@ -96,7 +96,7 @@ impl Pool {
     pub(crate) fn on_probe(&self, site: usize, outcome: Result<Routing, Error>) {
         let Some(sites) = &self.sites else { return };
         let (failure, welcome) = (outcome.as_ref().err().map(Error::to_string), outcome.ok());
-        let report = welcome.as_ref().map(SiteReport::new);
+        let report = welcome.as_ref().and_then(SiteReport::of);
         let known = &mut *lock(&sites.known);
         known.welcomes[site] = welcome;
         if known.choice.on_probe(site, report) {

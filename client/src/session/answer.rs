@@ -72,7 +72,7 @@ pub enum SessionError {
     /// The topology does not describe a valid ring.
     #[error("the cluster topology that the server sent is not a valid ring: {0}")]
     Ring(#[from] RingError),
-    /// The server closed the connection with an error.
+    /// The server closed the connection with an error, or its cluster is too old ([`ErrorCode::Version`]).
     #[error("the server ended the connection: {reason}")]
     Rejected {
         /// The server's error code.

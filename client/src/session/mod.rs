@@ -36,8 +36,8 @@ use rondo_wire::limits::FRAME_BODY_BYTES_MAX;
 use rondo_wire::message::client_message::{encode_ping, encode_topology_request};
 use rondo_wire::message::request::{DataRequest, RequestOptions};
 use rondo_wire::message::{
-    AdminPort, BatchKind, ClientHello, ClientReply, DataAnswer, EncodeError, Frame, ServerHello, decode_reply,
-    encode_batch, encode_data, encode_get, encode_keys, hello, next_frame,
+    AdminPort, BatchKind, ClientHello, ClientReply, DataAnswer, EncodeError, ErrorCode, Frame, ServerHello,
+    decode_reply, encode_batch, encode_data, encode_get, encode_keys, hello, next_frame,
 };
 use rondo_wire::node::ShardIndex;
 use rondo_wire::now::Instant;
@@ -79,6 +79,8 @@ enum SessionStage {
 
 /// The request id reserved for internal requests: the `HELLO` handshake, and the pings that read the node's clock.
 const OWN_ID: u32 = 0;
+
+const TOO_OLD: &str = "the cluster has a node that is too old for this client: upgrade the cluster to 0.6.0 first";
 
 impl<T> Session<T> {
     /// Creates a session and appends its handshake request (`HELLO`) to `out`. The handshake sends `client_name` and
@@ -123,7 +125,7 @@ impl<T> Session<T> {
         }
     }
 
-    /// The server's admin port. `None` before the handshake completes, and with protocol version 1.
+    /// The server's admin port. `None` before the handshake completes, or if the node does not disclose it.
     pub fn admin_port(&self) -> Option<&AdminPort> {
         self.admin.as_ref()
     }
@@ -341,6 +343,9 @@ impl<T> Session<T> {
     fn take_welcome(&mut self, hello: ServerHello, id: u32) -> Result<(), SessionError> {
         if !matches!(self.stage, SessionStage::Greeting) || id != OWN_ID {
             return Err(SessionError::Handshake);
+        }
+        if hello.is_too_old() {
+            return Err(SessionError::Rejected { code: ErrorCode::Version, reason: TOO_OLD.to_owned() });
         }
         let routing = Routing::new(hello.cluster_id, hello.topology)?.with_health(hello.troubles, hello.extras);
         self.in_flight_max = self.in_flight_max.min(hello.limits.in_flight_max.max(1) as usize);

@@ -4,7 +4,7 @@ use super::*;
 use core::num::NonZeroU16;
 use rondo_wire::causality::{ActorId, Dot, Hlc, VersionVector};
 use rondo_wire::message::reply::{DataReply, Receipt, Refusal};
-use rondo_wire::message::{ErrorCode, ErrorReply, Limits, TopologyNode, TopologyReply, encode_data_reply, encode_pong};
+use rondo_wire::message::{ErrorReply, Limits, TopologyNode, TopologyReply, encode_data_reply, encode_pong};
 use rondo_wire::node::NodeId;
 use rondo_wire::object::{EncodedObject, SiblingKind};
 use rondo_wire::ring::{ObjectKey, Ring, RingNode, VNodeBits};
@@ -20,7 +20,7 @@ fn server_hello(in_flight_max: u32) -> ServerHello {
         (node.client_addr, node.shards, node.up) = (Some("127.0.0.1:7600".into()), NonZeroU16::new(1), true);
     };
     ServerHello {
-        version: 1,
+        version: hello::PROTOCOL_VERSION,
         node: NodeId::of_name("a"),
         node_name: "a".to_owned(),
         cluster_id: 9,
@@ -31,29 +31,35 @@ fn server_hello(in_flight_max: u32) -> ServerHello {
         topology: TopologyReply::new(1, &ring, &[], known),
         admin: None,
         troubles: Default::default(),
-        extras: None,
+        extras: Some(Default::default()),
     }
 }
 
 fn open() -> Session<char> {
+    greeted_by(&server_hello(1024)).expect("a welcome")
+}
+
+fn greeted_by(hello: &ServerHello) -> Result<Session<char>, SessionError> {
     let mut session = Session::open(4, None, "test", &mut Vec::new());
     let mut bytes = Vec::new();
-    server_hello(1024).encode(0, &mut bytes);
+    hello.encode(0, &mut bytes);
     session.receive(&bytes);
-    assert!(session.next_completed(NOW).expect("a welcome").is_none());
-    session
+    assert!(session.next_completed(NOW)?.is_none());
+    Ok(session)
 }
 
 #[test]
-fn a_server_of_version_2_tells_its_admin_port_and_one_of_version_1_does_not() {
+fn the_welcome_has_the_admin_port() {
     let admin = AdminPort { address: "127.0.0.1:7602".into(), client_port: 7600 };
-    for (version, told) in [(1, None), (2, Some(&admin))] {
-        let mut session: Session<char> = Session::open(4, None, "test", &mut Vec::new());
-        let mut bytes = Vec::new();
-        ServerHello { version, admin: Some(admin.clone()), ..server_hello(1) }.encode(0, &mut bytes);
-        session.receive(&bytes);
-        assert!(session.next_completed(NOW).expect("a welcome").is_none());
-        assert_eq!(session.admin_port(), told, "version {version}");
+    let session = greeted_by(&ServerHello { admin: Some(admin.clone()), ..server_hello(1) }).expect("a welcome");
+    assert_eq!(session.admin_port(), Some(&admin));
+}
+
+#[test]
+fn a_node_that_is_too_old_fails_the_handshake() {
+    for version in 1..=hello::PROTOCOL_VERSION {
+        let error = greeted_by(&ServerHello { version, extras: None, ..server_hello(1) }).expect_err("too old");
+        assert!(error.to_string().contains("upgrade the cluster to 0.6.0"), "version {version}: {error}");
     }
 }
 

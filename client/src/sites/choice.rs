@@ -15,7 +15,7 @@
 
 use std::collections::BTreeSet;
 
-use rondo_wire::message::site_fields::{FeedHandover, SiteFields, TermFacts};
+use rondo_wire::message::site_fields::{FeedHandover, SiteFields};
 
 use crate::limits::SITE_FAMILY_MAX;
 use crate::routing::Routing;
@@ -27,8 +27,8 @@ pub struct SiteReport {
     pub cluster_id: u64,
     /// The epoch of its topology.
     pub epoch: u64,
-    /// `None` if the node runs version 0.4.0 or an earlier one.
-    pub fields: Option<SiteFields>,
+    /// Its role, its term and its related clusters.
+    pub fields: SiteFields,
 }
 
 /// The site that a client uses, and what it knows about the others. Sites are indices into the program's list.
@@ -42,39 +42,36 @@ pub struct SiteChoice {
 }
 
 impl SiteReport {
-    /// Makes the report from the topology of a handshake.
-    pub fn new(welcome: &Routing) -> SiteReport {
-        SiteReport {
-            cluster_id: welcome.cluster_id(),
-            epoch: welcome.epoch(),
-            fields: welcome.extras().and_then(|extras| extras.site_fields.clone()),
-        }
+    /// Makes the report from the topology of a handshake. Returns `None` for any other topology.
+    pub(crate) fn of(welcome: &Routing) -> Option<SiteReport> {
+        let fields = welcome.extras()?.site_fields.clone();
+        Some(SiteReport { cluster_id: welcome.cluster_id(), epoch: welcome.epoch(), fields })
     }
 
     fn clusters(&self) -> impl Iterator<Item = u64> {
-        self.fields.iter().flat_map(|fields| &fields.related).copied().chain([self.cluster_id])
+        self.fields.related.iter().copied().chain([self.cluster_id])
     }
 
     /// True for a cluster that may be empty, and is only about to become a standby.
     fn was_never_linked(&self) -> bool {
-        self.fields.as_ref().is_some_and(|fields| fields.term == 0 && fields.related.is_empty())
+        self.fields.term == 0 && self.fields.related.is_empty()
     }
 
-    fn facts(&self) -> TermFacts {
-        self.fields.as_ref().and_then(|fields| fields.term_facts).unwrap_or_default()
+    fn is_separate(&self) -> bool {
+        self.fields.term_facts.is_separate
     }
 
     fn is_provisional(&self) -> bool {
-        self.was_never_linked() || self.facts().is_separate
+        self.was_never_linked() || self.is_separate()
     }
 
     fn is_established(&self) -> bool {
-        self.fields.as_ref().is_some_and(|fields| !fields.related.is_empty()) && !self.facts().is_separate
+        !self.fields.related.is_empty() && !self.is_separate()
     }
 
     /// Orders the primaries of a family. `None` for any other site.
     fn rank(&self) -> Option<(u16, u64)> {
-        self.fields.as_ref().filter(|fields| fields.is_primary()).map(|fields| (fields.term, self.facts().began.0))
+        self.fields.is_primary().then_some((self.fields.term, self.fields.term_facts.began.0))
     }
 }
 
@@ -83,7 +80,7 @@ impl SiteChoice {
     /// site can be used.
     pub fn start(reports: Vec<Option<SiteReport>>) -> Option<SiteChoice> {
         let eligible = || listed(&reports).filter(|(site, report)| *site == 0 || !report.was_never_linked());
-        let first = eligible().min_by_key(|(_, report)| report.facts().is_separate)?;
+        let first = eligible().min_by_key(|(_, report)| report.is_separate())?;
         let established = eligible().find(|(_, report)| report.is_established()).filter(|_| first.1.is_provisional());
         let (current, accepted) = established.unwrap_or(first);
         let (family, accepted) = (BTreeSet::from([accepted.cluster_id]), accepted.clone());
@@ -121,7 +118,7 @@ impl SiteChoice {
 
     /// The number to add to an epoch of the current site, to get the `since` of a change.
     pub fn since_offset(&self) -> u64 {
-        self.accepted.fields.as_ref().map_or(0, |fields| fields.since_offset)
+        self.accepted.fields.since_offset
     }
 
     /// True if the cluster holds, or has held, the same data as the current one.
@@ -131,15 +128,15 @@ impl SiteChoice {
 
     /// The feed cursors of another site that continue at the current one.
     pub fn feed_handover(&self) -> Option<FeedHandover> {
-        self.accepted.facts().feeds
+        self.accepted.fields.term_facts.feeds
     }
 
     /// Why the client would not move to `site`, although it answers.
     pub fn objection(&self, site: usize) -> Option<&'static str> {
-        let report = self.reports.get(site)?.as_ref().filter(|report| report.fields.is_some())?;
+        let report = self.reports.get(site)?.as_ref()?;
         if !self.counts(report) {
             Some("it is a separate copy of the data")
-        } else if !self.is_related(report.cluster_id) && self.accepted.fields.is_some() {
+        } else if !self.is_related(report.cluster_id) {
             Some("its cluster is not linked with the one in use")
         } else {
             None
@@ -148,7 +145,7 @@ impl SiteChoice {
 
     /// A separate copy still has the ID under which it was a site of the family.
     fn counts(&self, report: &SiteReport) -> bool {
-        !report.facts().is_separate || self.accepted.facts().is_separate
+        !report.is_separate() || self.accepted.is_separate()
     }
 
     /// Returns true if the current site has changed.
@@ -177,17 +174,17 @@ impl SiteChoice {
     /// True if the current site runs on copies of the disks of the cluster that has sent `report`.
     fn is_at_twin_of(&self, report: &SiteReport) -> bool {
         let current = self.reports[self.current].as_ref();
-        current.is_some_and(|current| current.facts().is_separate) && !report.facts().is_separate
+        current.is_some_and(|current| current.is_separate()) && !report.is_separate()
     }
 
     /// The related primary of the highest rank, if it has replaced the current site.
     fn candidate(&self) -> Option<(usize, &SiteReport)> {
-        let own_term = self.accepted.fields.as_ref()?.term;
+        let own_term = self.accepted.fields.term;
         let is_candidate = |(_, report): &(usize, &SiteReport)| {
             let is_other = report.cluster_id != self.accepted.cluster_id && self.is_related(report.cluster_id);
             let is_later =
                 report.rank().is_some_and(|(term, _)| own_term <= term) && self.accepted.rank() < report.rank();
-            // A cluster that has only enrolled may be empty. A primary of 0.5.0 looks the same without its standbys.
+            // A cluster that has only enrolled may be empty.
             let is_linked = !report.was_never_linked() || self.accepted.clusters().any(|id| id == report.cluster_id);
             is_other && is_later && is_linked && self.counts(report)
         };

@@ -29,7 +29,7 @@ pub(crate) async fn survey(
     while !race.is_empty() {
         let Some((site, outcome)) = race.next(until).await else { break };
         outcomes[site] = Some(outcome);
-        let report_of = |site: usize| Some(SiteReport::new(outcomes[site].as_ref()?.as_ref().ok()?));
+        let report_of = |site: usize| SiteReport::of(outcomes[site].as_ref()?.as_ref().ok()?);
         let reports = (0..listed.len()).map(report_of).collect();
         choice = match last_choice.clone() {
             Some(last) => last.resume(reports),

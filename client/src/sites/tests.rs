@@ -8,7 +8,7 @@ const C: u64 = 12;
 /// A report whose epoch rises with its term.
 fn report(cluster_id: u64, role: HelloRole, term: u16, related: &[u64]) -> Option<SiteReport> {
     let fields =
-        Some(SiteFields { role, term, since_offset: cluster_id << 32, related: related.to_vec(), term_facts: None });
+        SiteFields { role, term, since_offset: cluster_id << 32, related: related.to_vec(), ..SiteFields::default() };
     Some(SiteReport { cluster_id, epoch: term.into(), fields })
 }
 
@@ -92,9 +92,8 @@ fn a_list_of_sites_is_checked() {
 }
 
 fn with_facts(report: Option<SiteReport>, began: u64, is_separate: bool) -> Option<SiteReport> {
-    let term_facts = Some(TermFacts { began: rondo_wire::causality::Hlc(began), is_separate, feeds: None });
-    report
-        .map(|report| SiteReport { fields: report.fields.map(|fields| SiteFields { term_facts, ..fields }), ..report })
+    let term_facts = TermFacts { began: rondo_wire::causality::Hlc(began), is_separate, feeds: None };
+    report.map(|report| SiteReport { fields: SiteFields { term_facts, ..report.fields }, ..report })
 }
 
 #[test]

@@ -51,7 +51,7 @@ impl Site {
             term,
             since_offset: SINCE_OF_ALL_SITES | self.ballot_base,
             related,
-            term_facts: Some(TermFacts { began, is_separate: history.is_separate() || is_twin, feeds }),
+            term_facts: TermFacts { began, is_separate: history.is_separate() || is_twin, feeds },
         }
     }
 

@@ -26,6 +26,7 @@ use rondo_protocol::object::{EncodedObject, SiblingKind};
 use rondo_protocol::register::{RegisterRecord, Verdict, Version};
 use rondo_protocol::ring::{ObjectKey, Ring, RingNode, VNodeBits};
 use rondo_protocol::view::{ConflictPolicy, Keyspace};
+use rondo_protocol::wire::hello::PROTOCOL_VERSION;
 use rondo_protocol::wire::reply::{DataReply, Receipt, Refusal};
 use rondo_protocol::wire::request::{Action, Change, DataRequest};
 use rondo_protocol::wire::{
@@ -491,7 +492,7 @@ impl Node {
 
     fn welcome(&self, shard: Option<ShardIndex>) -> ServerHello {
         ServerHello {
-            version: 1,
+            version: PROTOCOL_VERSION,
             node: self.id,
             node_name: self.name.clone(),
             cluster_id: CLUSTER_ID,
@@ -502,7 +503,7 @@ impl Node {
             topology: self.topology(),
             admin: None,
             troubles: Default::default(),
-            extras: None,
+            extras: Some(Default::default()),
         }
     }
 

@@ -56,7 +56,7 @@ impl Program {
 
 fn report_of(site: &Site) -> Option<SiteReport> {
     let (cluster_id, topology) = (site.id(), Some(&site.topology).filter(|_| site.runs())?);
-    let fields = Some(topology.site.fields((cluster_id, &topology.history()), &site.verdict));
+    let fields = topology.site.fields((cluster_id, &topology.history()), &site.verdict);
     Some(SiteReport { cluster_id, epoch: topology.epoch, fields })
 }
 

@@ -10,7 +10,7 @@ use core::fmt;
 use core::time::Duration;
 use std::sync::Arc;
 
-use super::site_fields::SiteFields;
+use super::site_fields::{SINCE_OF_ALL_SITES, SiteFields};
 use super::{DecodeError, MoveProgress, Opcode, TopologyReply, begin_frame};
 use crate::encoding::{Field, Reader, fields};
 pub use crate::limits::HELLO_BODY_BYTES_MAX;
@@ -20,8 +20,8 @@ use crate::now::Instant;
 use crate::trouble::Troubles;
 
 pub const PROTOCOL_VERSION: u8 = 5;
-/// The oldest supported version of the client protocol. Clients and nodes of different versions work together during an
-/// upgrade.
+/// The lowest version of the client protocol that a node accepts. Clients offer it too, so that any node replies, and
+/// [`ServerHello::is_too_old`] can be checked.
 pub const PROTOCOL_VERSION_MIN: u8 = 1;
 /// The wire value for "any shard".
 const SHARD_ANY: u16 = u16::MAX;
@@ -29,7 +29,7 @@ const SHARD_ANY: u16 = u16::MAX;
 const LOGIN_BYTES_MAX: usize = USER_NAME_BYTES_MAX + 1 + PASSWORD_BYTES_MAX;
 /// The wire code for no authentication.
 const MECHANISM_NONE: u8 = 0;
-/// The wire code for authentication by `USER:PASSWORD`. Nodes without users refuse it as malformed.
+/// The wire code for authentication by `USER:PASSWORD`.
 const MECHANISM_PASSWORD: u8 = 1;
 /// The byte after the login with which a client asks to be served only by a primary.
 const NEEDS_PRIMARY: u8 = 1;
@@ -160,12 +160,11 @@ pub struct ServerHello {
     pub admin: Option<AdminPort>,
     /// The node's troubles (reasons why it is unhealthy). Not sent in version 1 of the protocol.
     pub troubles: Troubles,
-    /// Further information about the node. `None` if the node runs rondo 0.1.0, or if the connection uses version 1 of
-    /// the protocol.
+    /// Not sent in version 1 of the protocol. `None` in a reply that ends before the last of its fields.
     pub extras: Option<HelloExtras>,
 }
 
-/// The last fields of a [`ServerHello`]. Older clients skip them.
+/// The last fields of a [`ServerHello`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HelloExtras {
     /// The rondo version that the node runs.
@@ -174,13 +173,11 @@ pub struct HelloExtras {
     /// reach those members directly.
     pub troubles_of_others: Troubles,
     pub backup: BackupAge,
-    /// `None` if the node runs version 0.3.0 or an earlier one.
-    pub clock: Option<ClockReport>,
-    /// `None` unless keys move. It follows `clock`, as does `site`.
+    pub clock: ClockReport,
+    /// `None` unless keys move.
     pub moving: Option<MoveProgress>,
     pub site: SiteSummary,
-    /// `None` if the node runs version 0.4.0 or an earlier one. It follows `site`.
-    pub site_fields: Option<SiteFields>,
+    pub site_fields: SiteFields,
 }
 
 /// How old the last good backup of the cluster is. Times are seconds since 1970.
@@ -214,7 +211,7 @@ pub struct ClockReport {
     pub swept_ahead_seconds: u64,
 }
 
-fields!(HelloExtras: program, troubles_of_others, backup; clock, moving, site, site_fields);
+fields!(HelloExtras: program, troubles_of_others, backup, clock, moving, site, site_fields);
 fields!(SiteSummary: is_unwell, sentences);
 fields!(BackupAge: good_at, overdue_at);
 fields!(ClockReport: ahead_millis, used_ahead_seconds, sweep_ahead_seconds, swept_ahead_seconds);
@@ -281,12 +278,6 @@ impl ServerHello {
             port.append(out);
             self.troubles.append(out);
             self.extras.iter().for_each(|extras| extras.append(out));
-            if let Some(HelloExtras { clock: Some(clock), moving, site, site_fields, .. }) = &self.extras {
-                clock.append(out);
-                moving.append(out);
-                site.append(out);
-                site_fields.iter().for_each(|fields| fields.append(out));
-            }
         }
         frame.finish(out);
     }
@@ -317,13 +308,18 @@ impl ServerHello {
             let client_port = reader.read("client port")?;
             hello.admin = address.map(|address| AdminPort { address, client_port });
             hello.troubles = reader.read("troubles")?;
-            let extras: Option<HelloExtras> = reader.read("extras").ok();
-            let clock = reader.read("clock report").ok();
-            let reports = clock.and_then(|_| reader.read("move and standbys").ok());
-            let site_fields = reports.as_ref().and_then(|_| reader.read("site fields").ok());
-            let (moving, site) = reports.unwrap_or_default();
-            hello.extras = extras.map(|extras| HelloExtras { clock, moving, site, site_fields, ..extras });
+            hello.extras = match reader.read("extras") {
+                Ok(extras) => Some(extras),
+                Err(DecodeError::Truncated { .. }) => None,
+                Err(error) => return Err(error),
+            };
         }
         Ok(hello)
+    }
+
+    /// True if the node, or a member that it knows of, is older than rondo 0.6.0. The reply of such a node ends early.
+    /// A node of 0.6.0 reports a member of 0.4.0 or earlier by an offset of 0.
+    pub fn is_too_old(&self) -> bool {
+        self.extras.as_ref().is_none_or(|extras| extras.site_fields.since_offset < SINCE_OF_ALL_SITES)
     }
 }

@@ -29,16 +29,14 @@ pub struct SiteFields {
     pub role: HelloRole,
     /// The number of times that the data has changed its primary.
     pub term: u16,
-    /// Added to an epoch of this cluster, it gives a `since` that is valid at all sites. It is 0 while a member is
-    /// known to refuse that.
+    /// Added to an epoch of this cluster, it gives a `since` that is valid at all sites.
     pub since_offset: u64,
     /// The IDs of its primary and of the former ones. A cluster that has had a link and knows none names itself.
     pub related: Vec<u64>,
-    /// `None` if the node runs version 0.5.0.
-    pub term_facts: Option<TermFacts>,
+    pub term_facts: TermFacts,
 }
 
-/// The fields that version 0.6.0 has added.
+/// How the current term of a cluster began.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct TermFacts {
     /// When the term began. It orders two primaries whose terms have the same number.
@@ -70,13 +68,26 @@ impl SiteFields {
     }
 }
 
+/// A primary that has never had a link.
+impl Default for SiteFields {
+    fn default() -> SiteFields {
+        SiteFields {
+            role: HelloRole::Primary,
+            term: 0,
+            since_offset: SINCE_OF_ALL_SITES,
+            related: Vec::new(),
+            term_facts: TermFacts::default(),
+        }
+    }
+}
+
 impl Field for SiteFields {
     fn append(&self, out: &mut Vec<u8>) {
         out.push(self.role as u8);
         self.term.append(out);
         self.since_offset.append(out);
         self.related.append(out);
-        self.term_facts.iter().for_each(|facts| facts.append(out));
+        self.term_facts.append(out);
     }
 
     fn read(reader: &mut Reader, _: &'static str) -> Result<SiteFields, DecodeError> {
@@ -86,6 +97,6 @@ impl Field for SiteFields {
         let what = "related clusters";
         let count = reader.length(what)?;
         let related = reader.list(count, RELATED_CLUSTERS_MAX, what, |reader| reader.read(what))?;
-        Ok(SiteFields { role, term, since_offset, related, term_facts: reader.read("facts of the term").ok() })
+        Ok(SiteFields { role, term, since_offset, related, term_facts: reader.read("facts of the term")? })
     }
 }

@@ -92,10 +92,10 @@ impl NodeStatus {
                 program: introduction.program.to_owned(),
                 troubles_of_others: known(self.troubles_of_others),
                 backup: self.backup_age,
-                clock: Some(core.clock_report(now)),
+                clock: core.clock_report(now),
                 moving: view.next.as_ref().map(|_| self.move_progress),
                 site: self.site.summary.clone(),
-                site_fields: Some(view.site.fields((view.cluster_id, &view.history()), &self.site.verdict)),
+                site_fields: view.site.fields((view.cluster_id, &view.history()), &self.site.verdict),
             }),
         }
     }

@@ -277,7 +277,7 @@ impl<'a> SavedImport<'a> {
 
 fn can_backdate(client: &Client) -> bool {
     let routing = client.routing();
-    routing.extras().and_then(|extras| extras.site_fields.as_ref()).is_some_and(|fields| fields.term_facts.is_some())
+    routing.extras().is_some()
 }
 
 fn list(directory: &Path) -> std::io::Result<Vec<PathBuf>> {

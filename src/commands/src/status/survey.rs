@@ -131,7 +131,7 @@ fn ask(login: &Login, entry: &Routing, node: &TopologyNode) -> Answer {
         Ok((own, time)) => Answer::Direct {
             time,
             version: own.extras().map_or(FIRST_VERSION, |extras| &extras.program).to_owned(),
-            clock: own.extras().and_then(|extras| extras.clock),
+            clock: own.extras().map(|extras| extras.clock),
             moving: own.extras().and_then(|extras| extras.moving),
             report: MemberReport::new(own.troubles(), own.sync(), own.nodes()),
         },

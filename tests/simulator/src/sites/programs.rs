@@ -91,7 +91,7 @@ impl Programs {
         let topology = world.cluster.at(node.serving().and_then(|_| node.shards().first())?.core().epoch());
         let (cluster_id, epoch, verdict) =
             (topology.cluster_id, topology.epoch, &node.shards()[0].driver.site_notice().verdict);
-        let fields = Some(topology.site.fields((cluster_id, &topology.history()), verdict));
+        let fields = topology.site.fields((cluster_id, &topology.history()), verdict);
         (!self.random.happens(LOSSES)).then_some(SiteReport { cluster_id, epoch, fields })
     }
 
@@ -107,9 +107,7 @@ impl Programs {
     ) -> Result<(), Violation> {
         let Program { choice: Some(choice), heard_reign } = &mut self.all[program] else { return Ok(()) };
         let (current, reign) = (reigns.len() - 1, reigns.last().expect("there is the first one"));
-        let shows_reign = |report: &SiteReport| {
-            reign.from_epoch <= report.epoch && report.fields.as_ref().is_some_and(|fields| fields.is_primary())
-        };
+        let shows_reign = |report: &SiteReport| reign.from_epoch <= report.epoch && report.fields.is_primary();
         if site == reign.site && report.as_ref().is_some_and(shows_reign) {
             *heard_reign = Some(current);
         }

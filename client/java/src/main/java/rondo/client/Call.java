@@ -63,7 +63,8 @@ final class Call {
             // If the time runs out now, the quota is the reason.
             part.stream().filter(operation -> operation.result == null)
                     .forEach(operation -> operation.result = Answer.OVER_QUOTA);
-            framesOf(movable(part)).forEach(Call.this::send);
+            moveToCurrentSite(part);
+            framesOf(part).forEach(Call.this::send);
             return passed == all.size();
         }
 
@@ -188,30 +189,22 @@ final class Call {
             operation.opcode = Opcode.CHANGE;
             operation.changer = idle != null ? idle : new Operation.Changer(RANDOM.nextLong(), 0);
         }
-        return operation.moveTo(cluster.stay, cluster.since());
+        operation.moveTo(cluster.stay, cluster.since());
+        return true;
     }
 
-    /** Prepares operations for the current site, and ends those that must not go there. */
-    private List<Operation> movable(List<Operation> due) {
+    private void moveToCurrentSite(List<Operation> due) {
         if (cluster.sites == null) {
-            return due;
+            return;
         }
         if (stay != cluster.stay) {
             countReplicas(cluster.topology.keyspaces.get(options.keyspace()));
         }
-        List<Operation> kept = new ArrayList<>(due.size());
-        for (Operation operation : due) {
-            if (operation.moveTo(stay, cluster.since())) {
-                kept.add(operation);
-            } else {
-                end(operation, operation.result);
-            }
-        }
-        return kept;
+        due.forEach(operation -> operation.moveTo(stay, cluster.since()));
     }
 
-    private void attempt(List<Operation> operationsDue) {
-        List<Operation> due = movable(operationsDue);
+    private void attempt(List<Operation> due) {
+        moveToCurrentSite(due);
         if (due.size() == 1) {
             offer(frameOf(due));
         } else {

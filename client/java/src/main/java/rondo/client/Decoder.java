@@ -88,10 +88,6 @@ final class Decoder {
         at += (int) bytes;
     }
 
-    boolean hasMore() {
-        return at < end;
-    }
-
     void finish() throws Malformed {
         require(at == end, "a body is longer than its fields");
     }

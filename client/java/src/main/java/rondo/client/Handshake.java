@@ -15,6 +15,8 @@ import java.security.cert.CertificateException;
 final class Handshake implements EventLoop.Handler {
     /** Follows the login of a HELLO. A cluster that is not the primary then refuses reads too. */
     private static final int ONLY_AS_PRIMARY = 1;
+    private static final String TOO_OLD =
+            "the cluster has a node that is too old for this client: upgrade the cluster to 0.6.0 first";
 
     /** Null if the program's dialer has opened the socket. */
     final InetAddress address;
@@ -34,7 +36,7 @@ final class Handshake implements EventLoop.Handler {
     private EventLoop.Timer timer;
     private boolean isClosed;
 
-    /** A decoded HELLO_REPLY. Only a probe reads the site fields. */
+    /** A decoded HELLO_REPLY. */
     record Hello(int shards, long clusterId, long clock, NodeLimits limits, Topology topology,
             SiteFields site) {}
 
@@ -142,6 +144,7 @@ final class Handshake implements EventLoop.Handler {
         } else {
             throw failure(ErrorKind.REJECTED, "the password is not sent to another machine without TLS: use caFile()");
         }
+        // With the lowest version any node replies, so that the error can name the step if the node is too old.
         Encoder hello = new Encoder().u8(1).u8(Connection.VERSION_MAX).u16(connection.shard);
         hello.u8(Math.min(login.length, 1)).u8(Connection.CLIENT_NAME.length).u16(login.length);
         hello.bytes(Connection.CLIENT_NAME).bytes(login);
@@ -180,8 +183,23 @@ final class Handshake implements EventLoop.Handler {
         body.text();
         Decoder.require(1 <= version && version <= Connection.VERSION_MAX, "the node has chosen an unknown version");
         Topology topology = new Topology(body);
-        SiteFields site = connection.peer.stay.isProbe ? SiteFields.decode(body) : SiteFields.NONE;
-        return new Hello(shards, clusterId, clock, limits, topology, site);
+        return new Hello(shards, clusterId, clock, limits, topology, decodeSiteFields(body));
+    }
+
+    /** Refuses a cluster with a node before 0.6.0, whose reply ends early. */
+    private SiteFields decodeSiteFields(Decoder body) throws Decoder.Malformed {
+        SiteFields site;
+        try {
+            site = SiteFields.decode(body);
+        } catch (Decoder.Malformed ended) {
+            throw failure(ErrorKind.REJECTED, TOO_OLD);
+        }
+        // A node of 0.6.0 reports a member of 0.4.0 or earlier by an offset of 0.
+        if ((site.sinceOffset() & Stay.VALID_AT_ALL_SITES) == 0) {
+            throw failure(ErrorKind.REJECTED, TOO_OLD);
+        }
+        Decoder.require(site.related().size() <= Limits.RELATED_CLUSTERS_MAX, "a node names too many related clusters");
+        return site;
     }
 
     private void checkTime() {

@@ -98,21 +98,16 @@ final class Operation {
     }
 
     /**
-     * Prepares it for the current site. Returns false if it must end with its unknown outcome.
+     * Prepares it for the current site.
      *
      * <p>A register that does not remember a change takes {@code since} as the proof that the change is new. So a
-     * change that may have taken effect keeps that value, and stays at its site unless the value is valid at all sites.
+     * change that may have taken effect keeps that value, which is valid at all sites.
      */
-    boolean moveTo(Stay current, long currentSince) {
-        if (stay == current) {
-            return true;
+    void moveTo(Stay current, long currentSince) {
+        if (stay != current && !isDoubtful()) {
+            since = currentSince;
         }
         stay = current;
-        if (!isDoubtful()) {
-            since = currentSince;
-            return true;
-        }
-        return opcode != Opcode.CHANGE || (since & Stay.VALID_AT_ALL_SITES) != 0;
     }
 
     String label() {

@@ -94,14 +94,13 @@ final class SiteChoice {
 
     /** Says why the client would not move to a site that answers. Returns null if it would. */
     String objection(Site site) {
-        if (site.report == null || !site.report.fields.hasRole() || accepted == null) {
+        if (site.report == null || accepted == null) {
             return null;
         }
         if (!counts(site.report)) {
             return "it is a separate copy of the data";
         }
-        boolean isUnrelated = accepted.fields.hasRole() && !family.contains(site.report.clusterId);
-        return isUnrelated ? "its cluster is not linked with the one in use" : null;
+        return family.contains(site.report.clusterId) ? null : "its cluster is not linked with the one in use";
     }
 
     /** False for a separate copy, which still has the number under which it was a site of the family. */
@@ -149,7 +148,7 @@ final class SiteChoice {
 
     private boolean isCandidate(Report report) {
         SiteFields own = accepted.fields;
-        return counts(report) && report.fields.isPrimary() && own.hasRole() && family.contains(report.clusterId)
+        return counts(report) && report.fields.isPrimary() && family.contains(report.clusterId)
                 && report.clusterId != accepted.clusterId
                 && (!report.fields.hasNeverHadALink() || own.related().contains(report.clusterId))
                 && (report.fields.outranks(own) || report.fields.term() == own.term() && !own.isPrimary());

@@ -24,7 +24,7 @@ final class ScriptedNode implements AutoCloseable {
     /** That of the keyspace {@code default}. */
     volatile int policy = 1;
     /** Follows the topology in a HELLO_REPLY. Null leaves each HELLO without a reply. */
-    volatile byte[] helloEnd = {};
+    volatile byte[] helloEnd = SiteTests.helloEnd(SiteFields.PRIMARY, 0, clusterId);
     volatile String advertised;
     volatile byte[] value = {'v'};
     /** Decides on each data request. It runs on the connection's thread, so blocking stops the reading. */

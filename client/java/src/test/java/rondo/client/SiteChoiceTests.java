@@ -9,6 +9,8 @@ import rondo.client.SiteChoice.Report;
 
 /** The rules by which a client chooses its site. */
 final class SiteChoiceTests {
+    private static final SiteFields.TermFacts NO_FACTS = new SiteFields.TermFacts(0, false, null);
+
     public void theStartChoosesThePrimaryOfTheFirstSitesFamily() {
         expect(0, chosen(primary(1, 0, 2L), standby(2, 0, 1L)));
         expect(1, chosen(standby(1, 1, 2L), primary(2, 1, 1L)));
@@ -38,18 +40,17 @@ final class SiteChoiceTests {
         expect(Limits.FAMILY_MAX, choice.family.size());
     }
 
-    public void siteFieldsAreAbsentOrComplete() {
-        byte[] end = SiteTests.helloEnd(SiteFields.PAUSED, 3, 5, 8);
-        int fieldsAt = end.length - (1 + 2 + 8 + 4 + 8);
+    public void siteFieldsAreValidOnlyIfComplete() {
+        byte[] end = SiteTests.helloEnd(SiteFields.PAUSED, 3, 8);
+        SiteFields complete = new SiteFields(true, 3, Stay.VALID_AT_ALL_SITES + 3000, List.of(8L), NO_FACTS);
         for (int length = 0; length <= end.length; length++) {
-            SiteFields expected = length == end.length ? new SiteFields(true, true, 3, 5, List.of(8L)) : null;
             SiteFields found;
             try {
                 found = SiteFields.decode(new Decoder(end, 0, length));
             } catch (Decoder.Malformed incomplete) {
                 found = null;
             }
-            expect(length <= fieldsAt ? SiteFields.NONE : expected, found);
+            expect(length == end.length ? complete : null, found);
         }
     }
 
@@ -71,11 +72,11 @@ final class SiteChoiceTests {
     }
 
     private static Report primary(long cluster, int term, Long... related) {
-        return report(cluster, 10, new SiteFields(true, true, term, 0, Arrays.asList(related)));
+        return report(cluster, 10, new SiteFields(true, term, 0, Arrays.asList(related), NO_FACTS));
     }
 
     private static Report standby(long cluster, int term, Long... related) {
-        return report(cluster, 10, new SiteFields(true, false, term, 0, Arrays.asList(related)));
+        return report(cluster, 10, new SiteFields(false, term, 0, Arrays.asList(related), NO_FACTS));
     }
 
     private static Report report(long cluster, long epoch, SiteFields fields) {

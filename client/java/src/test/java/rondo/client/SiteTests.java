@@ -28,7 +28,6 @@ final class SiteTests {
         final ScriptedNode second = new ScriptedNode();
         /** Null until {@link #keys}. */
         Cluster cluster;
-        boolean hasOffsets = true;
 
         TwoSites(int policy) throws IOException {
             second.clusterId++;
@@ -43,7 +42,7 @@ final class SiteTests {
             Response refusal = ScriptedNode.rejection("this cluster is a standby of the primary at " + other.address());
             node.epoch++;
             node.script = role == SiteFields.PRIMARY ? node::normal : request -> refusal;
-            node.helloEnd = helloEnd(role, term, hasOffsets ? offset(term) : 0, other.clusterId);
+            node.helloEnd = helloEnd(role, term, other.clusterId);
         }
 
         void switchTo(ScriptedNode node, int term) {
@@ -86,10 +85,10 @@ final class SiteTests {
     }
 
     /** The fields after the topology, of a node that moves keys and has a sentence about a standby. */
-    static byte[] helloEnd(int role, int term, long sinceOffset, long related) {
-        Encoder out = ScriptedNode.text(new Encoder().bytes(new byte[1 + 2 + 8]), "0.5.0");
+    static byte[] helloEnd(int role, int term, long related) {
+        Encoder out = ScriptedNode.text(new Encoder().bytes(new byte[1 + 2 + 8]), "0.6.0");
         ScriptedNode.text(out.bytes(new byte[8 + 16 + 28]).u8(1).u16(500).u32(9).u8(0).u32(1), "late");
-        return out.u8(role).u16(term).u64(sinceOffset).u32(1).u64(related).toArray();
+        return out.u8(role).u16(term).u64(offset(term)).u32(1).u64(related).bytes(new byte[8 + 1 + 1]).toArray();
     }
 
     public void callsWaitThroughASwitchOutsideTheBudgetAndTheAttempts() throws Exception {
@@ -133,26 +132,18 @@ final class SiteTests {
         }
     }
 
-    public void aChangeWithAnUnknownOutcomeMovesOnlyWithASinceThatIsValidAtAllSites() throws Exception {
-        for (boolean hasOffsets : List.of(true, false)) {
-            try (TwoSites sites = new TwoSites(3)) {
-                sites.hasOffsets = hasOffsets;
-                sites.switchTo(sites.first, 0);
-                sites.first.script = request -> {
-                    throw new IOException("the connection ends");
-                };
-                var put = sites.keys(Integer.MAX_VALUE).async().put("a", "v");
-                eventually("sent", () -> sites.first.items() > 0);
-                sites.switchTo(sites.second, 1);
-                if (hasOffsets) {
-                    await(put);
-                    expect(itemOf(sites.first.bodies.get(0)), itemOf(sites.second.bodies.get(0)));
-                    expect(offset(0) + 3, sinceOf(sites.second.bodies.get(0)));
-                } else {
-                    expect(true, expectError(ErrorKind.CONNECTION_LOST, () -> await(put)).isOutcomeUnknown());
-                    expect(0, sites.second.items());
-                }
-            }
+    public void aChangeWithAnUnknownOutcomeMovesAsTheSameItem() throws Exception {
+        try (TwoSites sites = new TwoSites(3)) {
+            sites.first.script = request -> {
+                throw new IOException("the connection ends");
+            };
+            var put = sites.keys(Integer.MAX_VALUE).async().put("a", "v");
+            eventually("sent", () -> sites.first.items() > 0);
+            long since = offset(0) + sites.first.epoch;
+            sites.switchTo(sites.second, 1);
+            await(put);
+            expect(itemOf(sites.first.bodies.get(0)), itemOf(sites.second.bodies.get(0)));
+            expect(since, sinceOf(sites.second.bodies.get(0)));
         }
     }
 
@@ -211,7 +202,7 @@ final class SiteTests {
                 var state = watch.nextAsync();
                 var event = feed.nextAsync();
                 eventually("polled", () -> sites.first.items() == 2);
-                sites.second.helloEnd = helloEnd(SiteFields.PRIMARY, 1, 0, sites.first.clusterId);
+                sites.second.helloEnd = helloEnd(SiteFields.PRIMARY, 1, sites.first.clusterId);
                 expect(new FeedEvent.Reset<>(), await(event));
                 eventually("polled again", () -> sites.second.items() == 2);
                 expect(false, state.isDone());
