@@ -211,6 +211,7 @@ pub fn client_samples() -> Vec<Sample> {
     };
     let hello_2 = ClientHello { version_max: 2, ..ClientHello::new("sample", Some(ShardIndex(1))) };
     let hello = ClientHello { version_max: 1, ..hello_2.clone() };
+    let hello_5 = ClientHello { version_min: 5, version_max: 5, ..hello_2.clone() };
     let login = HelloLogin { user: "shop".to_owned(), password: "secret".to_owned() };
     let hello_login = ClientHello { login: Some(login), ..hello_2.clone() };
     let hello_any = ClientHello { version_max: 1, ..ClientHello::new("", None) };
@@ -283,6 +284,9 @@ pub fn client_samples() -> Vec<Sample> {
         }),
         sample("hello_2", "HELLO of a client that speaks versions 1 and 2", encoded(|out| hello_2.encode(1, out)), {
             ClientMessage::Hello(hello_2.clone())
+        }),
+        sample("hello_5", "HELLO of a client that speaks only version 5", encoded(|out| hello_5.encode(1, out)), {
+            ClientMessage::Hello(hello_5.clone())
         }),
         sample(
             "hello_login",

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::net::Shutdown;
 
 use rondo_protocol::wire::error_reply::ErrorCode;
-use rondo_protocol::wire::{ClientReply, DataAnswer};
+use rondo_protocol::wire::{ClientHello, ClientReply, DataAnswer};
 use rondo_test_common::raw::{RawClient, frame, get, put, value_of};
 
 use crate::world::{LONG, eventually, start_alone};
@@ -50,6 +50,19 @@ fn bytes_that_are_no_frames_end_their_connection_with_a_reason_and_no_other() {
     }
     assert_eq!(last_error(&mut RawClient::silent(address), &valid_frame()), ErrorCode::HelloExpected);
     assert!(matches!(bystander.ask(&put("still", b"here")), DataAnswer::Stored { .. }));
+    node.stop(LONG);
+}
+
+#[test]
+fn clients_of_the_versions_1_to_4_are_served() {
+    let (_data, node) = start_alone(1);
+    for version in 1..=4 {
+        let hello = ClientHello { version_min: version, version_max: version, ..ClientHello::new("test", None) };
+        let (mut client, reply) = RawClient::open(node.status().listen, &hello).expect("the version is accepted");
+        assert_eq!((reply.version, reply.extras.is_some()), (version, 1 < version));
+        assert!(matches!(client.ask(&put("key", b"value")), DataAnswer::Stored { .. }), "version {version}");
+        assert_eq!(value_of(&client.ask(&get("key"))), Some(&b"value"[..]), "version {version}");
+    }
     node.stop(LONG);
 }
 
@@ -122,7 +135,7 @@ fn connections_beyond_the_bound_are_told_so_and_those_that_go_make_room() {
     let mut open: Vec<_> = (0..100).map(|_| RawClient::greeted(address)).collect();
     let mut one_more = RawClient::silent(address);
     let mut hello = Vec::new();
-    rondo_protocol::wire::ClientHello::new("test", None).encode(3, &mut hello);
+    ClientHello::new("test", None).encode(3, &mut hello);
     one_more.send(&hello);
     let Some((3, ClientReply::Error(error))) = one_more.reply() else { panic!("no error") };
     assert_eq!(error.code, ErrorCode::TooManyConnections);

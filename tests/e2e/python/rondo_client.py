@@ -26,6 +26,7 @@ def crc32c(data):
     return crc ^ 0xFFFFFFFF
 
 
+VERSION = 5
 HELLO, PING, GET, PUT, DELETE = 0x01, 0x02, 0x10, 0x11, 0x12
 HELLO_REPLY, PONG, DATA_REPLY, ERROR = 0x41, 0x42, 0x50, 0x7F
 FOUND, NOT_FOUND, STORED, REFUSED, UNKNOWN = 1, 2, 3, 4, 5
@@ -58,8 +59,8 @@ class Client:
     def __init__(self, host, port):
         self.socket, self.request_id = socket.create_connection((host, port), timeout=10), 0
         name = b"rondo_client.py"
-        opcode, self.hello = self.ask(HELLO, struct.pack("<BBHBBH", 1, 1, 0xFFFF, 0, len(name), 0) + name)
-        assert opcode == HELLO_REPLY and self.hello[0] == 1
+        opcode, self.hello = self.ask(HELLO, struct.pack("<BBHBBH", VERSION, VERSION, 0xFFFF, 0, len(name), 0) + name)
+        assert opcode == HELLO_REPLY and self.hello[0] == VERSION
         self.ahead, self.heard = None, 0
         self.hear_clock(self.hello[20:28])
 
