@@ -55,9 +55,9 @@ fn conform(adapter: &Command) {
     play(adapter, Path::new(env!("CARGO_BIN_EXE_rondo")), "");
 }
 
-/// Runs the cart, the lock and the watch beside a killed and a hung node of version 0.2.0.
+/// Runs the cart, the lock and the watch beside a killed and a hung node of version 0.6.0.
 fn survive_failures_of_released_nodes(adapter: &Command) {
-    let Some(folder) = released("a295e246") else { return };
+    let Some(folder) = released("36835af1") else { return };
     let directory = TempDir::new().expect("a directory");
     play(adapter, &unpack_program(&folder, directory.path()), "survive a killed node and a hung one");
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use rondo_client::blocking::Client;
-use rondo_client::{Action, Changed, Condition, Error, Login, Options, Sites};
+use rondo_client::{Action, Condition, Error, Login, Options, Sites};
 
 use super::{await_copy, shell_of};
 use crate::released::{released, unpack_program};
@@ -87,7 +87,7 @@ fn a_client_of_both_sites_follows_two_switches_and_a_promotion() {
 #[test]
 #[ignore = "second tier: needs a released program"]
 fn a_client_follows_the_switches_of_released_nodes_and_applies_no_change_twice() {
-    let Some(folder) = released("ed1d7901") else { return };
+    let Some(folder) = released("36835af1") else { return };
     for is_released in [[true, true], [true, false]] {
         let [mut a, mut b] = is_released.map(|is_released| {
             let mut cluster = TestCluster::lay_out(1, 1);
@@ -101,9 +101,8 @@ fn a_client_follows_the_switches_of_released_nodes_and_applies_no_change_twice()
         let (shell, client) = (shell_of(&a, &b), connect(&a, &b));
         shell.run("rondo standby follow @A --addr @B");
         let (sums, errors) = count_through_switches(&client, &shell);
-        assert!(errors.iter().all(|error| error.changed() == Changed::Perhaps), "{errors:?}");
-        let count = add(&client, 0).expect("a sum");
-        assert!((sums..=sums + errors.len() as u64).contains(&count), "{count} after {sums} and {errors:?}");
+        assert!(errors.is_empty(), "{errors:?}");
+        assert_eq!(add(&client, 0).expect("a sum"), sums);
     }
 }
 
