@@ -10,7 +10,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use crate::released::{released, unpack_program};
+use crate::released::{LAST, released, unpack_program};
 use crate::support::python::python_with;
 use crate::support::{REGISTERS, TestCluster, skip};
 
@@ -55,9 +55,9 @@ fn conform(adapter: &Command) {
     play(adapter, Path::new(env!("CARGO_BIN_EXE_rondo")), "");
 }
 
-/// Runs the cart, the lock and the watch beside a killed and a hung node of version 0.6.0.
+/// Runs the cart, the lock and the watch beside a killed and a hung node of the last release.
 fn survive_failures_of_released_nodes(adapter: &Command) {
-    let Some(folder) = released("36835af1") else { return };
+    let Some(folder) = released(LAST) else { return };
     let directory = TempDir::new().expect("a directory");
     play(adapter, &unpack_program(&folder, directory.path()), "survive a killed node and a hung one");
 }

@@ -160,7 +160,7 @@ fn fencing_numbers_rise_whatever_happens_to_their_counter() {
     shell.run("rondo export registers --to saved");
     fences.push(draw());
     shell.run("rondo import saved --keyspace registers");
-    assert!(fences[1] <= counter(), "a client of version 0.2.0 adds 1 to the counter");
+    assert!(fences[1] <= counter(), "the import has set the counter back");
     for change in ["put rondo:fence 1", "delete rondo:fence"] {
         shell.run(&format!("rondo {change} --keyspace registers"));
         fences.push(draw());
@@ -170,7 +170,6 @@ fn fencing_numbers_rise_whatever_happens_to_their_counter() {
     assert_eq!(draw(), 2 * fences[3] + 1, "a counter that is ahead of the clock counts on");
 }
 
-/// A client of version 0.2.0 only adds 1 to the counter, so the counter itself must be above all earlier numbers.
 #[test]
 fn a_restore_or_an_import_leaves_the_counter_above_all_fencing_numbers() {
     let [old, restored, imported] = [(); 3].map(|()| TestCluster::start_with(1, 1, REGISTERS));

@@ -34,7 +34,7 @@ fn ask_at(cluster: &TestCluster, node: usize, words: &[&str]) -> Result<String, 
 
 fn members(cluster: &TestCluster) -> Option<(u64, Vec<(String, u64)>)> {
     // The last founder stays to the end of every test, unless it is the node that is killed.
-    let found = cluster.nodes()[..4].iter().find_map(|node| http_json(node.admin, "/admin/cluster"))?;
+    let found = cluster.nodes().iter().take(4).find_map(|node| http_json(node.admin, "/admin/cluster"))?;
     let member = |member: &Value| Some((member["name"].as_str()?.to_owned(), member["kept_vnodes"].as_u64()?));
     Some((found["steps_left"].as_u64()?, found["members"].as_array()?.iter().filter_map(member).collect()))
 }

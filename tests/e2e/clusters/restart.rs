@@ -10,9 +10,9 @@ use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Output};
 
-use crate::released::{released, unpack_program};
+use crate::released::{LAST, SIXTH, released, unpack_program};
 use crate::support::account::{Account, Load, patient};
-use crate::support::{SOON, TestCluster, TestNode, eventually, http_json, json_of, metric, spawn};
+use crate::support::{SOON, TestCluster, TestNode, eventually, json_of, metric, spawn};
 
 const RONDO: &str = env!("CARGO_BIN_EXE_rondo");
 const REFUSED: i32 = 3;
@@ -199,32 +199,17 @@ fn a_restart_does_not_wait_for_a_move() {
 
 #[test]
 #[ignore = "second tier: needs the released programs"]
-fn members_and_installed_programs_that_are_too_old_are_named() {
-    for commit in ["6621e0e", "a295e246", "ed1d7901"] {
-        let Some(folder) = released(commit) else { return };
-        let mut cluster = TestCluster::lay_out(2, 1);
-        let old = unpack_program(&folder, cluster.directory.path());
-        for index in 0..2 {
-            cluster.node(index).program = install(&cluster, &old);
-            cluster.node(index).unset("--redis-listen");
-        }
-        cluster.found();
-        expect(restart(&cluster, &["--yes"]), REFUSED, "its version is too old");
-        cluster.node(0).stop();
-        install(&cluster, RONDO);
-        cluster.node(0).restart();
-        let is_named = |state: serde_json::Value| state["unanswered"][0]["why"].to_string().contains("upgrade");
-        assert!(eventually(|| http_json(cluster.nodes()[0].admin, "/cluster/restart").is_some_and(is_named)));
-        expect(restart(&cluster, &["--yes"]), REFUSED, "n1: its version is too old");
-        install(&cluster, &old);
-        expect(restart(&cluster, &["--yes"]), REFUSED, "downgrade by hand");
-    }
+fn an_installed_program_that_is_too_old_is_refused() {
+    let Some(folder) = released(SIXTH) else { return };
+    let cluster = linked_cluster(1);
+    install(&cluster, unpack_program(&folder, cluster.directory.path()));
+    expect(restart(&cluster, &["--yes", "--allow-downtime"]), REFUSED, "downgrade by hand");
 }
 
 #[test]
 #[ignore = "second tier: needs the released programs"]
-fn members_of_0_5_0_are_upgraded_with_the_same_care_and_can_go_back() {
-    let Some(folder) = released("75cc1762") else { return };
+fn members_of_the_last_release_are_upgraded_with_the_same_care_and_can_go_back() {
+    let Some(folder) = released(LAST) else { return };
     let mut cluster = TestCluster::lay_out(4, 1);
     let old = unpack_program(&folder, cluster.directory.path());
     let configure = own_settings(&mut cluster, 1);
@@ -242,19 +227,21 @@ fn members_of_0_5_0_are_upgraded_with_the_same_care_and_can_go_back() {
         assert_eq!(restarts(&cluster), [1, 2, 1, 1]);
         install(&cluster, &old);
         expect(restart(&cluster, &["--yes", "--only", "n1"]), 0, "The named members have restarted");
-        // The command of 0.5.0 works with newer members.
+        // The released command works with newer members.
         let admin = cluster.nodes()[0].admin.to_string();
-        let output = std::process::Command::new(&old).args(["cluster", "restart", "--yes", "--admin", &admin]).output();
+        let output = std::process::Command::new(&old)
+            .args(["cluster", "restart", "--yes", "--watch", "300ms", "--admin", &admin])
+            .output();
         expect(output.expect("it starts"), 0, "All members have restarted");
     });
-    // The old program has not inherited blocked signals.
+    // The old program has unblocked the signals.
     (0..4).for_each(|index| cluster.node(index).stop());
 }
 
 #[test]
 #[ignore = "second tier: needs the released programs"]
-fn a_member_of_0_5_0_that_has_delivered_hints_does_not_count_as_crashed() {
-    let Some(folder) = released("75cc1762") else { return };
+fn a_member_of_the_last_release_that_has_delivered_hints_does_not_count_as_crashed() {
+    let Some(folder) = released(LAST) else { return };
     let mut cluster = TestCluster::lay_out(4, 1);
     let old = unpack_program(&folder, cluster.directory.path());
     (0..4).for_each(|index| cluster.node(index).program = install(&cluster, &old));

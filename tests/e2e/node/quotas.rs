@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use rondo_client::{Operation, Options};
-use rondo_common::admin_api::spec::RELEASES;
 use rondo_protocol::wire::quota::QuotaRefusal;
 use serde_json::json;
 use tonic::Code;
 
-use crate::released::{released, unpack_program};
+use crate::released::{LAST, released, unpack_program};
 use crate::support::account::patient;
 use crate::support::grpc::messages::GetRequest;
 use crate::support::grpc::{Ended, Grpc};
@@ -225,24 +224,21 @@ fn a_backup_of_the_cluster_brings_the_quotas_back() {
 fn released_clients_wait_for_a_quota_and_report_a_suspension() {
     let cluster = TestCluster::start(1, 1);
     let (node, address) = (&cluster.nodes()[0], cluster.addresses().remove(0));
-    for commit in RELEASES {
-        let Some(folder) = released(commit) else { return };
-        let program = unpack_program(&folder, cluster.directory.path());
-        let put = || {
-            std::process::Command::new(&program).args(["put", "k", "v", "--addr", &address]).output().expect("it runs")
-        };
-        let socket = cluster.directory.path().join("n0/admin.sock").display().to_string();
-        let order =
-            |words: &[&str]| assert!(crate::support::rondo(&[words, &["--admin", &socket]].concat()).status.success());
-        order(&["quota", "set", "--user", "anonymous", "--requests", "4"]);
-        let refused = metric(node.admin, "rondo_user_over_quota_total");
-        first(|| {
-            let output = put();
-            assert!(output.status.success() || output.status.code() == Some(3), "{commit}: {output:?}");
-            (output.status.success() && refused < metric(node.admin, "rondo_user_over_quota_total")).then_some(())
-        });
-        order(&["user", "suspend", "anonymous"]);
-        assert_eq!(put().status.code(), Some(3), "{commit}");
-        order(&["user", "resume", "anonymous"]);
-    }
+    let Some(folder) = released(LAST) else { return };
+    let program = unpack_program(&folder, cluster.directory.path());
+    let put =
+        || std::process::Command::new(&program).args(["put", "k", "v", "--addr", &address]).output().expect("it runs");
+    let socket = cluster.directory.path().join("n0/admin.sock").display().to_string();
+    let order =
+        |words: &[&str]| assert!(crate::support::rondo(&[words, &["--admin", &socket]].concat()).status.success());
+    order(&["quota", "set", "--user", "anonymous", "--requests", "4"]);
+    let refused = metric(node.admin, "rondo_user_over_quota_total");
+    first(|| {
+        let output = put();
+        assert!(output.status.success() || output.status.code() == Some(3), "{output:?}");
+        (output.status.success() && refused < metric(node.admin, "rondo_user_over_quota_total")).then_some(())
+    });
+    order(&["user", "suspend", "anonymous"]);
+    assert_eq!(put().status.code(), Some(3));
+    order(&["user", "resume", "anonymous"]);
 }

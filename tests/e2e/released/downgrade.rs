@@ -1,25 +1,15 @@
-//! The way back to the last two releases. That to the fourth is open until the first split of the ring or the first standby.
+//! The way back to the last release.
 
 use std::path::PathBuf;
 
-use super::{FIFTH, FOURTH, released, said, unpack_program};
+use super::{LAST, released, said, unpack_program};
 use crate::support::account::{Account, Load, patient};
 use crate::support::{TestCluster, metric};
 
 #[test]
 #[ignore = "second tier: needs the released programs"]
 fn upgraded_nodes_go_back_to_the_last_release_one_by_one_with_all_their_keys() {
-    go_back_to(FIFTH);
-}
-
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn upgraded_nodes_go_back_to_the_fourth_release_one_by_one_with_all_their_keys() {
-    go_back_to(FOURTH);
-}
-
-fn go_back_to(commit: &str) {
-    let Some(folder) = released(commit) else { return };
+    let Some(folder) = released(LAST) else { return };
     let mut cluster = TestCluster::lay_out(3, 2);
     let old = unpack_program(&folder, cluster.directory.path());
     let new = PathBuf::from(env!("CARGO_BIN_EXE_rondo"));

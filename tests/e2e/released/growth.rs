@@ -1,8 +1,8 @@
-//! A cluster of the last release without splits grows: old and new nodes fill each other, and old programs outlast a split.
+//! A cluster of the last release grows: old and new nodes fill each other, and old programs outlast a split.
 
 use std::path::PathBuf;
 
-use super::{FIFTH, FOURTH, THIRD, released, unpack_program};
+use super::{LAST, released, unpack_program};
 use crate::clusters::growing::settled;
 use crate::support::TestCluster;
 use crate::support::account::{Account, patient};
@@ -13,7 +13,7 @@ use crate::support::shell::Shell;
 #[test]
 #[ignore = "second tier: needs the released programs"]
 fn released_nodes_fill_and_are_filled_and_their_backups_and_programs_outlast_a_split() {
-    let Some(folder) = released(FOURTH) else { return };
+    let Some(folder) = released(LAST) else { return };
     let mut cluster = TestCluster::lay_out(5, 2);
     cluster.configure("vnode-bits = 3\n");
     let (old, new) = (unpack_program(&folder, cluster.directory.path()), PathBuf::from(env!("CARGO_BIN_EXE_rondo")));
@@ -38,24 +38,16 @@ fn released_nodes_fill_and_are_filled_and_their_backups_and_programs_outlast_a_s
         cluster.node(index).stop();
         cluster.node(index).restart();
     }
-    let add = |cluster: &TestCluster| {
-        let output = cluster.nodes()[3].order(&["cluster", "add", "--yes"]);
-        assert!(output.status.success(), "{output:?}");
-        settled(cluster);
-        kept.check_all(&cluster.connect(), &patient());
-        String::from_utf8_lossy(&output.stdout).contains("first split")
-    };
+    let mut has_split = false;
     for index in [3, 4] {
         cluster.node(index).restart();
-        assert!(!add(&cluster), "old members cannot take a split");
+        let output = cluster.nodes()[3].order(&["cluster", "add", "--yes"]);
+        assert!(output.status.success(), "{output:?}");
+        has_split |= String::from_utf8_lossy(&output.stdout).contains("first split");
+        settled(&cluster);
+        kept.check_all(&cluster.connect(), &patient());
     }
-    for index in [0, 1, 2, 4] {
-        cluster.node(index).stop();
-        cluster.node(index).program.clone_from(&new);
-        cluster.node(index).restart();
-        cluster.wait_until_in_sync();
-    }
-    assert!(add(&cluster), "ten shards need more than eight virtual nodes");
+    assert!(has_split, "ten shards need more than eight virtual nodes");
 
     let keys: Vec<String> = (0..16).map(|number| format!("after-{number}")).collect();
     for key in &keys {
@@ -78,6 +70,7 @@ fn released_nodes_fill_and_are_filled_and_their_backups_and_programs_outlast_a_s
 #[test]
 #[ignore = "second tier: needs the released programs"]
 fn running_watches_and_feeds_of_released_programs_outlast_a_split() {
+    let Some(folder) = released(LAST) else { return };
     let mut cluster = TestCluster::lay_out(4, 2);
     cluster.configure("vnode-bits = 3\n");
     let founders = [0, 1, 2].map(|index| cluster.nodes()[index].peer.to_string()).join(",");
@@ -86,14 +79,8 @@ fn running_watches_and_feeds_of_released_programs_outlast_a_split() {
     cluster.init();
     let keys: Vec<String> = (0..40).map(|number| format!("k{number}")).collect();
     let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
-    let mut followers = Vec::new();
-    for commit in [THIRD, FOURTH, FIFTH] {
-        let Some(folder) = released(commit) else { return };
-        let directory = cluster.directory.path().join(commit);
-        std::fs::create_dir(&directory).expect("it is new");
-        let program = unpack_program(&folder, &directory);
-        followers.extend([&keys[..], &["--all"]].map(|what| WatchProcess::start(&program, &cluster, what)));
-    }
+    let program = unpack_program(&folder, cluster.directory.path());
+    let mut followers = [&keys[..], &["--all"]].map(|what| WatchProcess::start(&program, &cluster, what));
     let (client, shell) = (cluster.connect(), Shell::beside(&cluster));
     let mut write = |value: &'static str| {
         keys.iter().for_each(|key| drop(client.put(key, value, &patient()).expect("stored")));

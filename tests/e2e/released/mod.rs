@@ -1,5 +1,5 @@
-//! Compatibility with released versions: their data opens intact, their nodes can be upgraded one by one under load and
-//! then get users and TLS, and their command lines keep working.
+//! Compatibility with released versions. The data of each one opens intact. The nodes and commands of the last one work
+//! with those of this version, and older nodes are refused.
 //!
 //! The released programs and data are stored beside the repository, in `../shared/released`, or in `RONDO_RELEASED`.
 //! Without them these tests are skipped, which fails the full run of CI.
@@ -20,13 +20,14 @@ mod watch;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rondo_client::Login;
 use rondo_client::blocking::Client;
 
 use crate::support::account::{Account, Load, patient};
 use crate::support::{TestCluster, eventually, skip};
+use stored::new_program;
 
 /// The released commits.
 const FIRST: &str = "6621e0e";
@@ -34,8 +35,10 @@ const SECOND: &str = "3fa44d23";
 const THIRD: &str = "a295e246";
 const FOURTH: &str = "0b0f17cd";
 const FIFTH: &str = "ed1d7901";
-const SIXTH: &str = "75cc1762";
+pub const SIXTH: &str = "75cc1762";
 const SEVENTH: &str = "36835af1";
+/// The release whose programs work with those of this version.
+pub const LAST: &str = SEVENTH;
 /// The ports that their data was made with. Members whose directories *and* addresses have all changed need `rondo
 /// cluster recover`.
 const BASE_PORT: u16 = 9400;
@@ -89,49 +92,13 @@ fn said(program: &Path, arguments: &[&str]) -> String {
 
 #[test]
 #[ignore = "second tier: needs the released programs"]
-fn nodes_of_the_first_release_are_upgraded_one_by_one_without_a_failed_request() {
-    upgrade_under_load(FIRST, 3);
-}
-
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn nodes_of_the_second_release_are_upgraded_one_by_one_without_a_failed_request() {
-    upgrade_under_load(SECOND, 3);
-}
-
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn nodes_of_the_third_release_are_upgraded_one_by_one_without_a_failed_request() {
-    upgrade_under_load(THIRD, 3);
-}
-
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn more_nodes_than_replicas_of_the_fourth_release_are_upgraded_one_by_one_without_a_failed_request() {
-    upgrade_under_load(FOURTH, 4);
-}
-
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn more_nodes_than_replicas_of_the_fifth_release_are_upgraded_one_by_one_without_a_failed_request() {
-    upgrade_under_load(FIFTH, 4);
-}
-
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn more_nodes_than_replicas_of_the_seventh_release_are_upgraded_one_by_one_without_a_failed_request() {
-    upgrade_under_load(SEVENTH, 4);
-}
-
-fn upgrade_under_load(commit: &str, nodes: usize) {
-    let Some(folder) = released(commit) else { return };
+fn more_nodes_than_replicas_of_the_last_release_are_upgraded_one_by_one_without_a_failed_request() {
+    let Some(folder) = released(LAST) else { return };
+    let nodes = 4;
     let mut cluster = TestCluster::lay_out(nodes, 2);
     let old = unpack_program(&folder, cluster.directory.path());
     let new = PathBuf::from(env!("CARGO_BIN_EXE_rondo"));
-    for node in 0..nodes {
-        cluster.node(node).program.clone_from(&old);
-        cluster.node(node).unset("--redis-listen");
-    }
+    (0..nodes).for_each(|node| cluster.node(node).program.clone_from(&old));
     cluster.found();
     let admin = cluster.nodes()[0].admin.to_string();
     said(&old, &["keyspace", "create", "counters", "--policy", "register", "--admin", &admin]);
@@ -161,19 +128,27 @@ fn upgrade_under_load(commit: &str, nodes: usize) {
         assert_eq!(said(&old, &["get", "key", "--keyspace", &name, "--addr", &address]), "value");
     }
 
-    // The first user brings keys for all members, and links between them move to TLS.
-    let password = said(&new, &["user", "create", "shop", "--write", "*", "--admin-port", &admin]);
+    let client = close_under_load(&cluster, &busy, load);
+    kept.check_all(&client, &patient());
+}
+
+/// Creates the first user and refuses clients without a login, while `load` writes to `busy`. Returns a client of that
+/// user.
+fn close_under_load(cluster: &TestCluster, busy: &Arc<Account>, load: Load) -> Client {
+    let admin = cluster.nodes()[0].admin.to_string();
+    let password = said(new_program(), &["user", "create", "shop", "--write", "*", "--admin-port", &admin]);
     load.wait_for_more(200);
     load.finish_well();
     let addresses: Vec<String> = cluster.nodes().iter().map(|node| node.client.to_string()).collect();
     let connect_as_shop = || Client::connect_as(Login::new("shop", &password), &addresses).expect("shop may log in");
-    let load = Load::start(&busy, connect_as_shop, &patient());
+    let load = Load::start(busy, connect_as_shop, &patient());
     load.wait_for_more(50);
-    said(&new, &["user", "remove", "anonymous", "--yes", "--admin-port", &admin]);
+    said(new_program(), &["user", "remove", "anonymous", "--yes", "--admin-port", &admin]);
     let is_closed = |address: &String| Client::connect(&[address]).is_err();
     assert!(eventually(|| addresses.iter().all(is_closed)), "clients without a login get in");
     load.wait_for_more(200);
     load.finish_well();
-    kept.check_all(&connect_as_shop(), &patient());
-    busy.check_all(&connect_as_shop(), &patient());
+    let client = connect_as_shop();
+    busy.check_all(&client, &patient());
+    client
 }

@@ -1,5 +1,5 @@
-//! The data directories, cursors and records of each release open whole, and its client works with this version's nodes.
-//! Every run of CI has these tests.
+//! The data directories, cursors and records of each release open whole, and serve the clients of this version and of
+//! the last release. Every run of CI has these tests.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -65,7 +65,7 @@ fn the_data_of_each_release_opens_whole_and_serves_both_clients() {
     }
 }
 
-/// Overwrites and deletes a stored key with the program of the release, and puts its value back.
+/// Overwrites and deletes a stored key with the program of the last release, and puts its value back.
 fn write_with_old_client(cluster: &StoredCluster) {
     let old = |line: &str| cluster.said(&cluster.old_program(), &format!("{line} --timeout 30s"));
     let value = old("get k1");

@@ -1,4 +1,4 @@
-//! A node of each release and one of this version repair and fill each other, and deliver each other's hints.
+//! A node of the last release and one of this version repair and fill each other, and deliver each other's hints.
 //!
 //! The cluster has just these two nodes, so that each has only the other as its source.
 
@@ -6,8 +6,7 @@ use std::path::PathBuf;
 
 use rondo_client::Level;
 
-use super::{FIFTH, FIRST, FOURTH, SECOND, SIXTH, THIRD, released, run, sh, unpack_program};
-use crate::clusters::self_checks::outdate_digests;
+use super::{LAST, released, sh, unpack_program};
 use crate::support::account::{Account, patient};
 use crate::support::{TestCluster, eventually, metric};
 
@@ -16,71 +15,13 @@ const ROLES: [(usize, usize); 2] = [(0, 1), (1, 0)];
 
 #[test]
 #[ignore = "second tier: needs the released programs"]
-fn the_first_release_and_this_version_repair_and_fill_each_other() {
-    repair_and_fill(FIRST);
-}
-
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn the_second_release_and_this_version_repair_and_fill_each_other() {
-    repair_and_fill(SECOND);
-}
-
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn the_third_release_and_this_version_repair_and_fill_each_other() {
-    repair_and_fill(THIRD);
-}
-
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn the_fourth_release_and_this_version_repair_and_fill_each_other() {
-    repair_and_fill(FOURTH);
-}
-
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn the_fifth_release_and_this_version_repair_and_fill_each_other() {
-    repair_and_fill(FIFTH);
-}
-
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn a_released_member_and_command_report_a_failed_self_check_as_unknown() {
-    let Some(folder) = released(SIXTH) else { return };
-    let mut cluster = TestCluster::lay_out(3, 1);
-    let old = unpack_program(&folder, cluster.directory.path());
-    (0..2).for_each(|node| cluster.node(node).program.clone_from(&old));
-    cluster.found();
-    outdate_digests(&mut cluster, 2);
-    assert_eq!(cluster.node(2).order(&["repair"]).status.code(), Some(5));
-    let [client, admin] = [cluster.node(0).client, cluster.node(0).admin].map(|address| address.to_string());
-    for arguments in [["status", "--addr", &client], ["status", "--admin", &admin]] {
-        let is_unknown = || String::from_utf8_lossy(&run(&old, &arguments).stdout).contains("does not know");
-        assert!(eventually(is_unknown), "{:?}", run(&old, &arguments));
-    }
-    assert!(run(&old, &["repair", "--admin", &admin]).status.success());
-    cluster.wait_until_in_sync();
-    assert!(run(&old, &["repair", "--admin", &cluster.node(2).admin.to_string()]).status.success());
-    assert!(eventually(|| run(&old, &["status", "--addr", &client]).status.success()));
-}
-
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn the_sixth_release_and_this_version_repair_and_fill_each_other() {
-    repair_and_fill(SIXTH);
-}
-
-fn repair_and_fill(commit: &str) {
-    let Some(folder) = released(commit) else { return };
+fn the_last_release_and_this_version_repair_and_fill_each_other() {
+    let Some(folder) = released(LAST) else { return };
     let mut cluster = TestCluster::lay_out(2, 1);
     // A virtual node has several pages, and lies in runs and in the memtable.
     cluster.configure("vnode-bits = 1\nmemtable-mib = 2\n");
     let old = unpack_program(&folder, cluster.directory.path());
-    for node in 0..2 {
-        cluster.node(node).program.clone_from(&old);
-        cluster.node(node).unset("--redis-listen");
-    }
+    (0..2).for_each(|node| cluster.node(node).program.clone_from(&old));
     cluster.found();
     cluster.node(1).stop();
     cluster.node(1).program = PathBuf::from(env!("CARGO_BIN_EXE_rondo"));

@@ -1,11 +1,12 @@
-//! Stores that the second release has written: converted while the node serves, and filled between nodes of both
-//! versions.
+//! Stores that the first releases write, and that this version takes over after all nodes have stopped.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{SECOND, THIRD, released, said, unpack_program};
-use crate::support::account::{Account, patient};
+use rondo_client::blocking::Client;
+
+use super::{SECOND, released, said, sh, unpack_program};
+use crate::support::account::patient;
 use crate::support::backup::create;
 use crate::support::{TestCluster, eventually, metric};
 
@@ -19,108 +20,77 @@ fn released_cluster(folder: &Path, nodes: usize, settings: &str) -> (TestCluster
     let mut cluster = TestCluster::lay_out(nodes, 1);
     cluster.configure(settings);
     let old = unpack_program(folder, cluster.directory.path());
-    (0..nodes).for_each(|node| cluster.node(node).program.clone_from(&old));
+    for node in 0..nodes {
+        cluster.node(node).program.clone_from(&old);
+        cluster.node(node).unset("--redis-listen");
+    }
     cluster.found();
     (cluster, old)
 }
 
-fn upgrade(cluster: &mut TestCluster, node: usize) {
-    cluster.node(node).stop();
-    cluster.node(node).program = PathBuf::from(env!("CARGO_BIN_EXE_rondo"));
-    cluster.node(node).restart();
+/// Stores `vN` in the keys `1` to `last` with the released `program`.
+fn fill(program: &Path, cluster: &TestCluster, last: usize) {
+    let puts = format!(r#"seq {last} | sed 's/.*/{{"op":"put","key":"&","value":"v&"}}/'"#);
+    sh(&format!(r#"{puts} | "$1" batch - --addr "$2" >/dev/null"#), &[program, Path::new(&cluster.addresses()[0])]);
+}
+
+fn check_filled(client: &Client, keys: impl Iterator<Item = usize>) {
+    for key in keys {
+        let found = client.get(key.to_string(), &patient()).expect("answered");
+        assert_eq!(found.value().map(|value| value.to_vec()), Some(format!("v{key}").into_bytes()));
+    }
+}
+
+/// Stops all nodes, and starts them with this version's program.
+fn upgrade_together(cluster: &mut TestCluster) {
+    let nodes = 0..cluster.nodes().len();
+    nodes.clone().for_each(|node| cluster.node(node).stop());
+    for node in nodes {
+        cluster.node(node).program = PathBuf::from(env!("CARGO_BIN_EXE_rondo"));
+        cluster.node(node).launch();
+    }
+    cluster.nodes().iter().for_each(|node| node.wait_until_ready());
+    cluster.wait_until_in_sync();
 }
 
 #[test]
 #[ignore = "second tier: needs the released programs"]
-fn a_store_with_an_index_serves_at_once_and_is_converted_with_no_way_back() {
+fn a_store_with_an_index_serves_at_once_and_is_converted() {
     let Some(folder) = released(SECOND) else { return };
     let (mut cluster, old) = released_cluster(&folder, 1, "filter-mib = 1\nmemtable-mib = 4\n");
     let runs = cluster.directory.path().join("n0/layout-0001/shard-000/runs");
-    let kept = Account::open("kept", 2000, 300);
-    kept.write_all(&cluster.connect(), &patient());
     // More keys than the filters have memory for.
-    let fill = "seq 500000 | sed 's/.*/{\"op\":\"put\",\"key\":\"&\",\"value\":\"v&\"}/' | \"$1\" batch - --addr \"$2\" >/dev/null";
-    super::sh(fill, &[&old, Path::new(&cluster.addresses()[0])]);
+    fill(&old, &cluster, 500_000);
     assert!(eventually(|| 0 < names_in(&runs, "index-")), "the released node has made no index");
 
-    upgrade(&mut cluster, 0);
-    kept.check_all(&cluster.connect(), &patient());
+    upgrade_together(&mut cluster);
+    check_filled(&cluster.connect(), (2..=500_000).step_by(997));
     let admin = cluster.nodes()[0].admin;
     assert!(eventually(|| metric(admin, "rondo_store_indexed") == 1.0), "the runs get no fences");
     assert_eq!(names_in(&runs, "index"), 0);
     let (client, slow) = (cluster.connect(), metric(admin, "rondo_store_slow_lookups_total"));
-    for key in (1..=500_000).step_by(997) {
-        let found = client.get(key.to_string(), &patient()).expect("answered");
-        assert_eq!(found.value().map(|value| value.to_vec()), Some(format!("v{key}").into_bytes()));
-    }
+    check_filled(&client, (1..=500_000).step_by(997));
     assert!(eventually(|| 400.0 < metric(admin, "rondo_store_device_reads_total")));
     assert!(
         metric(admin, "rondo_store_slow_lookups_total") < slow + 50.0
             && metric(admin, "rondo_filter_bytes") <= 1_048_576.0
     );
-
-    cluster.node(0).stop();
-    cluster.node(0).program = old;
-    cluster.node(0).launch();
-    assert!(!cluster.node(0).wait().success() && cluster.node(0).log().contains("format version 7"));
 }
 
 #[test]
 #[ignore = "second tier: needs the released programs"]
-fn both_versions_fill_each_other_and_the_first_backup_after_the_upgrade_is_a_full_one() {
+fn the_first_backup_after_the_upgrade_is_a_full_one() {
     let Some(folder) = released(SECOND) else { return };
-    let (mut cluster, old) = released_cluster(&folder, 2, "");
-    let kept = Account::open("kept", 1000, 300);
-    kept.write_all(&cluster.connect(), &patient());
-    let refill = |cluster: &mut TestCluster, node: usize| {
-        cluster.node(node).kill();
-        cluster.node(node).lose_disk();
-        cluster.node(node).restart();
-        cluster.wait_until_in_sync();
-    };
-    upgrade(&mut cluster, 0);
-    refill(&mut cluster, 0);
-    refill(&mut cluster, 1);
-    kept.check_all(&cluster.connect(), &patient());
-
-    let (backups, admin) = (cluster.directory.path().join("backups"), cluster.nodes()[1].admin.to_string());
+    let (mut cluster, old) = released_cluster(&folder, 1, "");
+    fill(&old, &cluster, 1000);
+    let (backups, admin) = (cluster.directory.path().join("backups"), cluster.nodes()[0].admin.to_string());
     said(&old, &["backup", "create", "--to", backups.to_str().expect("text"), "--admin", &admin]);
-    upgrade(&mut cluster, 1);
-    cluster.wait_until_in_sync();
-    let backup = create(&cluster, 1, &backups, &[]);
+    upgrade_together(&mut cluster);
+    let backup = create(&cluster, 0, &backups, &[]);
     assert!(
         backup["parent"].is_null() && backup["full_because"].as_str().is_some_and(|why| why.contains("0.1.0")),
         "{backup}"
     );
     assert_eq!(backup["records"], 1000);
-    assert_eq!(create(&cluster, 1, &backups, &[])["parent"], backup["backup"]);
-}
-
-#[test]
-#[ignore = "second tier: needs the released programs"]
-fn compression_is_refused_until_the_last_member_is_upgraded() {
-    let Some(folder) = released(THIRD) else { return };
-    let (mut cluster, _) = released_cluster(&folder, 3, "");
-    let kept = Account::open("kept", 2000, 300);
-    kept.write_all(&cluster.connect(), &patient());
-    let compress = |cluster: &TestCluster, node: usize| {
-        let admin = cluster.nodes()[node].admin.to_string();
-        let output =
-            crate::support::rondo(&["keyspace", "alter", "default", "--compression", "zstd", "--admin", &admin]);
-        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
-    };
-    (0..2).for_each(|node| upgrade(&mut cluster, node));
-    cluster.wait_until_in_sync();
-    for asked in [0, 2] {
-        let (is_done, said) = compress(&cluster, asked);
-        assert!(!is_done && said.contains("nothing was changed") && said.contains("upgrade"), "{said}");
-    }
-    kept.check_all(&cluster.connect(), &patient());
-
-    upgrade(&mut cluster, 2);
-    assert!(eventually(|| compress(&cluster, 0).0));
-    assert!(cluster.nodes()[2].order(&["scrub"]).status.success());
-    cluster.node(2).kill();
-    cluster.node(2).restart();
-    kept.check_all(&cluster.connect(), &patient());
+    assert_eq!(create(&cluster, 0, &backups, &[])["parent"], backup["backup"]);
 }

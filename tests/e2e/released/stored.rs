@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::table::{Archive, Content, Site};
-use super::{released, sh, take_ports, unpack_program};
+use super::{LAST, released, sh, take_ports, unpack_program};
 use crate::support::eventually;
 use crate::support::redis::Program;
 
@@ -29,7 +29,8 @@ pub struct StoredCluster {
     /// The site that commands go to.
     pub site: Site,
     pub home: PathBuf,
-    folder: PathBuf,
+    /// The folder of the last release.
+    last_release: PathBuf,
     directory: TempDir,
 }
 
@@ -38,19 +39,28 @@ impl StoredCluster {
     pub fn unpack(archive: Archive) -> Option<StoredCluster> {
         println!("{} of {}", archive.files[0], archive.commit);
         let folder = released(archive.commit)?;
+        let last_release = released(LAST)?;
         let directory = TempDir::new().expect("a temporary directory");
         for file in archive.files {
             sh("tar -xJf \"$1\" -C \"$2\"", &[&folder.join(file), directory.path()]);
         }
         let home = directory.path().join(archive.home);
         sh("for key in \"$1\"/*.key; do [ ! -e \"$key\" ] || chmod 600 \"$key\"; done", &[&home]);
-        Some(StoredCluster { nodes: Vec::new(), ports: None, site: archive.primary, archive, home, folder, directory })
+        Some(StoredCluster {
+            nodes: Vec::new(),
+            ports: None,
+            site: archive.primary,
+            archive,
+            home,
+            last_release,
+            directory,
+        })
     }
 
-    /// The program that made the archive.
+    /// The program of the last release.
     pub fn old_program(&self) -> PathBuf {
         let program = self.directory.path().join("released-rondo");
-        if program.exists() { program } else { unpack_program(&self.folder, self.directory.path()) }
+        if program.exists() { program } else { unpack_program(&self.last_release, self.directory.path()) }
     }
 
     /// Starts `site` with this version's program, and sends the later commands to it. Returns once its first node has

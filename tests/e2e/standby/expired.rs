@@ -1,15 +1,16 @@
 //! Values that expire while the standby is away.
 
 use super::{await_copy, shell_of};
-use crate::released::{released, unpack_program};
 use crate::support::{TestCluster, eventually, metric};
 
 const POLICIES: [&str; 3] = ["lww", "siblings", "register"];
 const SETTINGS: &str = "sweep-interval-seconds = 1\n";
 
-/// Replaces a lasting value of each policy with one that expires. Only the first node of `primary` needs to trim.
-fn expire_while_away(primary: &TestCluster, mut standby: TestCluster) {
-    let shell = shell_of(primary, &standby);
+#[test]
+#[ignore = "second tier: slow"]
+fn an_expired_value_is_dropped_and_still_hides_its_predecessor_at_the_standby() {
+    let (primary, mut standby) = (TestCluster::start_with(1, 1, SETTINGS), TestCluster::start(1, 1));
+    let shell = shell_of(&primary, &standby);
     for policy in POLICIES {
         shell.run(&format!("rondo keyspace create {policy} --policy {policy}"));
         shell.run(&format!("rondo put session lasting --keyspace {policy}"));
@@ -25,9 +26,7 @@ fn expire_while_away(primary: &TestCluster, mut standby: TestCluster) {
         shell.run(&format!("rondo put session {value} --ttl 5s --context={context} --keyspace {policy}"));
         shell.run(&format!("rondo put later {value} --ttl 1h --keyspace {policy}"));
     }
-    // Another node may be the first replica of the register.
-    let expected = if primary.nodes().len() == 1 { 3 } else { 2 };
-    assert!(eventually(|| expected <= metric(primary.nodes()[0].admin, "rondo_standby_objects_trimmed_total") as u64));
+    assert!(eventually(|| 3 <= metric(primary.nodes()[0].admin, "rondo_standby_objects_trimmed_total") as u64));
     standby.node(0).restart();
     for (policy, site) in POLICIES.into_iter().flat_map(|policy| [(policy, "@B"), (policy, "@A")]) {
         shell.wait_for(&format!("rondo get session --keyspace {policy} --addr {site}"), 1, "");
@@ -38,23 +37,4 @@ fn expire_while_away(primary: &TestCluster, mut standby: TestCluster) {
         shell.run(&format!("rondo put session again --keyspace {policy}"));
         shell.wait_for(&format!("rondo get session --keyspace {policy} --addr @B"), 0, "again");
     }
-}
-
-#[test]
-#[ignore = "second tier: slow"]
-fn an_expired_value_is_dropped_and_still_hides_its_predecessor_at_the_standby() {
-    expire_while_away(&TestCluster::start_with(1, 1, SETTINGS), TestCluster::start(1, 1));
-}
-
-#[test]
-#[ignore = "second tier: needs a released program"]
-fn replicas_and_standbys_of_version_0_4_0_take_trimmed_objects() {
-    let Some(folder) = released("ed1d7901") else { return };
-    let (mut primary, mut standby) = (TestCluster::lay_out(2, 1), TestCluster::lay_out(1, 1));
-    primary.configure(SETTINGS);
-    primary.node(1).program = unpack_program(&folder, primary.directory.path());
-    primary.found();
-    standby.node(0).program = primary.node(1).program.clone();
-    standby.node(0).restart();
-    expire_while_away(&primary, standby);
 }

@@ -9,7 +9,7 @@ use rondo_client::blocking::Client;
 use rondo_client::{Action, Condition, Error, Login, Options, Sites};
 
 use super::{await_copy, shell_of};
-use crate::released::{released, unpack_program};
+use crate::released::{LAST, released, unpack_program};
 use crate::support::python::python_with;
 use crate::support::redis::Program;
 use crate::support::shell::Shell;
@@ -87,7 +87,7 @@ fn a_client_of_both_sites_follows_two_switches_and_a_promotion() {
 #[test]
 #[ignore = "second tier: needs a released program"]
 fn a_client_follows_the_switches_of_released_nodes_and_applies_no_change_twice() {
-    let Some(folder) = released("36835af1") else { return };
+    let Some(folder) = released(LAST) else { return };
     for is_released in [[true, true], [true, false]] {
         let [mut a, mut b] = is_released.map(|is_released| {
             let mut cluster = TestCluster::lay_out(1, 1);

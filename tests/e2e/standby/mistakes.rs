@@ -1,7 +1,6 @@
 //! The mistakes that `rondo standby` refuses, each with its reason.
 
 use super::{await_copy, shell_of};
-use crate::released::{released, unpack_program};
 use crate::support::{TestCluster, eventually, http_get};
 
 #[test]
@@ -167,22 +166,6 @@ fn a_standby_that_has_lost_most_replicas_claims_nothing_until_it_has_copied_agai
 }
 
 #[test]
-#[ignore = "second tier: needs a released program"]
-fn a_member_of_an_earlier_version_is_named() {
-    let Some(folder) = released("0b0f17cd") else { return };
-    let (mut mixed, other) = (TestCluster::lay_out(3, 1), TestCluster::start(1, 1));
-    mixed.node(2).program = unpack_program(&folder, mixed.directory.path());
-    mixed.found();
-    let mut shell = shell_of(&mixed, &other);
-    shell.define("@OLD", mixed.nodes()[2].client);
-    shell.expect("rondo standby follow @OLD --addr @B", 3, "upgrade it to 0.4.0");
-    shell.expect("rondo standby follow @A --addr @B", 3, "n2");
-    shell.expect("rondo standby follow @B", 3, "n2: it runs a version without standbys");
-    shell.expect("rondo standby status --addr @OLD", 3, "does not support standbys");
-    shell.run("rondo put key value && rondo put key value --addr @B");
-}
-
-#[test]
 fn a_primary_limits_the_hold_that_a_standby_has_asked_for() {
     let (primary, standby) = (TestCluster::start(2, 1), TestCluster::start(1, 1));
     let shell = shell_of(&primary, &standby);
@@ -200,20 +183,6 @@ fn a_primary_limits_the_hold_that_a_standby_has_asked_for() {
     shell.wait_for("rondo get key --addr @B", 0, "later");
     shell.run("rondo standby limit --hold none");
     assert_eq!(hold(), Some(2 * 24 * 3600));
-}
-
-#[test]
-#[ignore = "second tier: needs a released program"]
-fn a_limit_needs_new_members_but_no_new_standby() {
-    let Some(folder) = released("ed1d7901") else { return };
-    let (primary, mut mixed) = (TestCluster::start(1, 1), TestCluster::lay_out(2, 1));
-    mixed.node(1).program = unpack_program(&folder, mixed.directory.path());
-    mixed.found();
-    let shell = shell_of(&primary, &mixed);
-    shell.wait_for("rondo standby limit --hold 1h --addr @B", 3, "n1 does not support");
-    shell.run("rondo standby limit --hold 1h && rondo put key value && rondo standby follow @A --addr @B");
-    await_copy(&shell);
-    shell.expect("rondo get key --addr @B", 0, "value");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use rondo_client::{Client, FeedEvent, FeedWanted, Login, Sites};
 use rondo_protocol::limits::FEED_OVERLAP;
 
 use super::{await_copy, shell_of};
-use crate::released::{released, unpack_program};
+use crate::released::{LAST, released, unpack_program};
 use crate::support::account::patient;
 use crate::support::shell::Shell;
 use crate::support::{SOON, TestCluster};
@@ -96,25 +96,23 @@ fn a_former_master_closes_the_connections_of_redis_clients() {
 #[test]
 #[ignore = "second tier: needs a released program"]
 fn released_programs_operate_two_sites_of_this_version() {
-    for commit in ["ed1d7901", "75cc1762"] {
-        let Some(folder) = released(commit) else { return };
-        let (mut a, mut b) = (TestCluster::start(1, 1), TestCluster::start(1, 2));
-        let mut shell = shell_of(&a, &b);
-        shell.define("@OLD", unpack_program(&folder, a.directory.path()).display());
-        shell.run("@OLD put first value && @OLD standby follow @A --addr @B");
-        shell.wait_for("@OLD standby status --addr @B", 0, "has every write");
-        shell.wait_for("@OLD standby verify --addr @B", 0, "The clusters agree");
-        shell.expect("@OLD put first other --addr @B", 3, "takes no writes");
-        shell.run("@OLD standby switch --addr @B && @OLD put second value --addr @B");
-        shell.wait_for("@OLD get second", 0, "value");
-        a.node(0).kill();
-        shell.run("@OLD put unsent value --addr @B");
-        b.node(0).kill();
-        a.node(0).restart();
-        shell.wait_for("@OLD standby promote", 0, "may be missing");
-        b.node(0).restart();
-        shell.wait_for("@OLD standby status --addr @B", 6, "has taken over");
-        shell.run("@OLD standby rejoin @A --save unsent --addr @B && @OLD import unsent/missing/default.jsonl");
-        shell.wait_for("for key in first second unsent; do @OLD get $key --addr @B || exit; done", 0, "value");
-    }
+    let Some(folder) = released(LAST) else { return };
+    let (mut a, mut b) = (TestCluster::start(1, 1), TestCluster::start(1, 2));
+    let mut shell = shell_of(&a, &b);
+    shell.define("@OLD", unpack_program(&folder, a.directory.path()).display());
+    shell.run("@OLD put first value && @OLD standby follow @A --addr @B");
+    shell.wait_for("@OLD standby status --addr @B", 0, "has every write");
+    shell.wait_for("@OLD standby verify --addr @B", 0, "The clusters agree");
+    shell.expect("@OLD put first other --addr @B", 3, "takes no writes");
+    shell.run("@OLD standby switch --addr @B && @OLD put second value --addr @B");
+    shell.wait_for("@OLD get second", 0, "value");
+    a.node(0).kill();
+    shell.run("@OLD put unsent value --addr @B");
+    b.node(0).kill();
+    a.node(0).restart();
+    shell.wait_for("@OLD standby promote", 0, "may be missing");
+    b.node(0).restart();
+    shell.wait_for("@OLD standby status --addr @B", 6, "has taken over");
+    shell.run("@OLD standby rejoin @A --save unsent --addr @B && @OLD import unsent/missing/default.jsonl");
+    shell.wait_for("for key in first second unsent; do @OLD get $key --addr @B || exit; done", 0, "value");
 }

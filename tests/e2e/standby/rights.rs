@@ -1,7 +1,7 @@
 //! The right that only copies, the consent to a switch, the record of both, and a standby's own suspensions.
 
 use super::{await_copy, shell_of};
-use crate::released::{released, unpack_program};
+use crate::released::{LAST, released, unpack_program};
 use crate::support::TestCluster;
 use crate::support::shell::Shell;
 
@@ -165,15 +165,14 @@ fn rejoin_names_each_change_of_users_that_it_undoes() {
 
 #[test]
 #[ignore = "second tier: needs a released program"]
-fn version_0_4_0_follows_and_is_followed_with_full_trust_and_is_refused_the_right_that_only_copies() {
-    let Some(folder) = released("ed1d7901") else { return };
+fn the_last_release_follows_and_is_followed_with_full_trust() {
+    let Some(folder) = released(LAST) else { return };
     let (new, mut old) = (TestCluster::start(1, 1), TestCluster::lay_out(1, 1));
     old.node(0).program = unpack_program(&folder, old.directory.path());
     old.node(0).restart();
     let shell = shell_of(&new, &old);
-    create_link(&shell, "--copy '*'");
-    shell.expect(FOLLOW, 3, "upgrade the standby");
-    shell.run(&format!("rondo user set link --standby --monitor && rondo user create other --copy carts && {FOLLOW}"));
+    create_link(&shell, "--standby --monitor");
+    shell.run(&format!("rondo user create other --copy carts && {FOLLOW}"));
     await_copy(&shell);
     for (standby, primary) in [("@B", "@A"), ("@A", "@B")] {
         shell.run(&format!("rondo put key {primary} --addr {primary}"));
@@ -181,12 +180,4 @@ fn version_0_4_0_follows_and_is_followed_with_full_trust_and_is_refused_the_righ
         shell.expect(&format!("rondo standby switch --addr {standby}"), 0, "has every write");
     }
     shell.expect("rondo user list", 0, "copy carts");
-
-    let mut mixed = TestCluster::lay_out(2, 1);
-    mixed.node(1).program = unpack_program(&folder, mixed.directory.path());
-    mixed.found();
-    let shell = shell_of(&new, &mixed);
-    shell.run("rondo user set link --copy '*'");
-    shell.wait_for(FOLLOW, 3, "n1 does not support the right --copy");
-    shell.run("rondo put key value --addr @B");
 }

@@ -8,7 +8,7 @@ use rondo_client::{Login, Options, Sites};
 use rustix::process::Signal;
 
 use super::{await_copy, shell_of};
-use crate::released::{released, unpack_program};
+use crate::released::{LAST, released, unpack_program};
 use crate::support::account::patient;
 use crate::support::shell::Shell;
 use crate::support::{TestCluster, eventually};
@@ -160,7 +160,7 @@ fn of_two_promoted_standbys_the_earlier_one_stops() {
 #[test]
 #[ignore = "second tier: needs a released program"]
 fn a_site_of_the_last_release_and_one_of_this_version_go_through_a_disaster_and_back() {
-    let Some(folder) = released("36835af1") else { return };
+    let Some(folder) = released(LAST) else { return };
     for old in 0..2 {
         let mut sites = [(); 2].map(|()| TestCluster::lay_out(1, 1));
         sites[old].node(0).program = unpack_program(&folder, sites[old].directory.path());

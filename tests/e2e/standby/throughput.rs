@@ -6,7 +6,7 @@ use rondo_client::Operation;
 use serde_json::Value;
 
 use super::{await_copy, shell_of};
-use crate::released::{released, unpack_program};
+use crate::released::{LAST, released, unpack_program};
 use crate::support::account::patient;
 use crate::support::shell::Shell;
 use crate::support::{TestCluster, eventually, metric};
@@ -120,21 +120,19 @@ fn keys_that_are_deleted_or_overwritten_during_the_first_copy_do_not_keep_their_
 #[test]
 #[ignore = "second tier: needs a released program"]
 fn released_primaries_standbys_and_members_of_a_standby_take_part_in_a_copy() {
-    for commit in ["ed1d7901", "75cc1762"] {
-        let Some(folder) = released(commit) else { return };
-        // The old nodes of the primary and of the standby. Two of three are a majority, so they must take the copies.
-        for old in [[0..1, 0..0], [0..0, 0..3], [0..0, 1..3]] {
-            let mut sites = [TestCluster::lay_out(1, 2), TestCluster::lay_out(3, 1)];
-            let program = unpack_program(&folder, sites[0].directory.path());
-            for (cluster, nodes) in sites.iter_mut().zip(old) {
-                nodes.for_each(|index| cluster.node(index).program = program.clone());
-                cluster.found();
-            }
-            let shell = shell_of(&sites[0], &sites[1]);
-            load(&sites[0]);
-            shell.run("rondo standby follow @A --addr @B");
-            await_copy(&shell);
-            expect_equal(&shell);
+    let Some(folder) = released(LAST) else { return };
+    // The old nodes of the primary and of the standby. Two of three are a majority, so they must take the copies.
+    for old in [[0..1, 0..0], [0..0, 0..3], [0..0, 1..3]] {
+        let mut sites = [TestCluster::lay_out(1, 2), TestCluster::lay_out(3, 1)];
+        let program = unpack_program(&folder, sites[0].directory.path());
+        for (cluster, nodes) in sites.iter_mut().zip(old) {
+            nodes.for_each(|index| cluster.node(index).program = program.clone());
+            cluster.found();
         }
+        let shell = shell_of(&sites[0], &sites[1]);
+        load(&sites[0]);
+        shell.run("rondo standby follow @A --addr @B");
+        await_copy(&shell);
+        expect_equal(&shell);
     }
 }

@@ -13,7 +13,7 @@ use super::command::rondo;
 use super::scrape::http_json;
 use super::signals::{end_of, is_stopped, send};
 
-/// The flag with which test nodes stop without waiting for load balancers. Released programs do not know it.
+/// The flag with which test nodes stop without waiting for load balancers. The first releases do not know it.
 pub(super) const UNREADY_SECONDS: &str = "--unready-seconds";
 
 /// One node of a test cluster: its command line, its addresses, and its process if it is running.

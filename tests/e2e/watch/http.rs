@@ -158,7 +158,7 @@ fn a_long_listing_continues_from_the_id_of_a_listing_event() {
     assert_eq!((keys.len(), resets, 2 < streams), (KEYS, 1, true));
     let lines = open(&cluster, "default", "").1.0.lines().map(|line| line.expect("text"));
     let unasked = lines.take_while(|line| line != "event: loaded").filter(|line| line == "event: listing");
-    assert_eq!(unasked.count(), 0, "consumers of 0.2.0 do not know this event");
+    assert_eq!(unasked.count(), 0, "only a consumer that asks gets this event");
 }
 
 #[test]

@@ -22,6 +22,7 @@ PACKAGING = HERE.parents[2] / "packaging"
 CHART = PACKAGING / "helm/rondo"
 MANIFEST = PACKAGING / "kubernetes.yaml"
 MANUAL = PACKAGING.parent / "docs/kubernetes.md"
+RELEASED = HERE / "released/0.6.0.yaml"
 # The API server is older than 1.35.
 LABELLED = "--set=zones.podsAreLabelled=true"
 KINDS = "statefulsets,services,networkpolicies,poddisruptionbudgets,configmaps,podmonitors"
@@ -359,27 +360,18 @@ class Founding(InNamespace):
 
 
 class Upgrades(InNamespace):
-    def test_the_manifest_of_each_release_is_upgraded_in_place(self) -> None:
-        released = sorted((HERE / "released").iterdir())
-        self.assertGreaterEqual(len(released), 6)
-        for file in released:
-            with self.subTest(file.name):
-                self.setUp()
-                self.kubectl("apply", "-f", file)
-                before = {name: found["metadata"]["uid"] for name, found in self.objects().items()}
-                if "OnDelete" not in file.read_text():
-                    patch = '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
-                    self.assertIn(patch, MANUAL.read_text())
-                    self.kubectl("patch", "statefulset", "rondo", "--patch", patch)
-                self.kubectl("apply", "-f", MANIFEST)
-                after = self.objects()
-                self.assertEqual({name: after[name]["metadata"]["uid"] for name in before}, before)
-                self.assertEqual(self.node_settings("rondo")["listen"], "[::]:7600")
-                self.create_first_pod()
+    def test_the_manifest_of_the_last_release_is_upgraded_in_place(self) -> None:
+        self.kubectl("apply", "-f", RELEASED)
+        before = {name: found["metadata"]["uid"] for name, found in self.objects().items()}
+        self.kubectl("apply", "-f", MANIFEST)
+        after = self.objects()
+        self.assertEqual({name: after[name]["metadata"]["uid"] for name in before}, before)
+        self.assertEqual(self.node_settings("rondo")["listen"], "[::]:7600")
+        self.create_first_pod()
 
     def test_helm_takes_over_a_cluster_of_the_released_manifest(self) -> None:
         self.kubectl("create", "secret", "generic", "rondo", "--from-literal=cluster.key=mine")
-        self.kubectl("apply", "-f", HERE / "released/0.5.0.yaml")
+        self.kubectl("apply", "-f", RELEASED)
         before = self.get("statefulset/rondo")["metadata"]["uid"]
         self.helm("install", LABELLED, "--take-ownership", *force_conflicts(), "--timeout=20s")
         self.assertEqual((self.get("statefulset/rondo")["metadata"]["uid"], self.key()), (before, "mine"))
@@ -406,7 +398,7 @@ class Upgrades(InNamespace):
     def test_the_guard_refuses_fewer_nodes_from_a_manifest_or_a_rollback(self) -> None:
         self.kubectl("apply", "-f", PACKAGING / "kubernetes-guard.yaml")
         self.addCleanup(self.kubectl, "delete", "-f", PACKAGING / "kubernetes-guard.yaml")
-        self.kubectl("apply", "-f", HERE / "released/0.5.0.yaml")
+        self.kubectl("apply", "-f", RELEASED)
         self.kubectl("scale", "statefulset/rondo", "--replicas=4")
         # The API server loads a policy some time after it has stored it.
         trial = ["kubectl", "--namespace", self.namespace, "apply", "--dry-run=server", "-f", str(MANIFEST)]

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::{connect, members, settled};
-use crate::released::{released, unpack_program};
+use crate::released::{LAST, released, unpack_program};
 use crate::support::account::{Account, Load, patient};
 use crate::support::backup::restore;
 use crate::support::follower::WatchProcess;
@@ -31,7 +31,7 @@ fn await_backup(cluster: &TestCluster) {
 #[test]
 #[ignore = "second tier: needs the released programs"]
 fn gets_backups_and_feeds_outlast_a_split_a_restart_in_the_move_and_a_replacement() {
-    let Some(folder) = released("0b0f17cd") else { return };
+    let Some(folder) = released(LAST) else { return };
     let mut cluster = TestCluster::lay_out(5, 2);
     cluster.configure(&format!("vnode-bits = 3\n{SLOW}"));
     let founders = [0, 1, 2].map(|index| cluster.nodes()[index].peer.to_string()).join(",");
