@@ -73,8 +73,6 @@ pub const ADDRESSES_TRIED_MAX: usize = 4;
 pub const STOP_WITHIN: Duration = Duration::from_secs(15);
 /// Time between two checks of a file system: its free space, and whether it responds.
 pub const SPACE_LOOK_INTERVAL: Duration = Duration::from_millis(750);
-/// Time between two checks of the data directory's lock, hence how long a removed lock can go unnoticed.
-pub const LOCK_LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// Minimum number of inodes to keep free, so that log segments and checkpoint files can still be created.
 pub const INODES_FREE_MIN: u64 = 32;
 /// A shard is reported as unresponsive if its event loop has not run for this long.

@@ -9,7 +9,6 @@ pub(crate) mod descriptors;
 pub(crate) mod directory;
 mod executors;
 pub(crate) mod first_uses;
-pub(crate) mod hold_watch;
 pub(crate) mod key_inspection;
 pub(crate) mod link_requests;
 pub(crate) mod local_node;
@@ -46,7 +45,6 @@ use rondo_protocol::repair::ShardFuture;
 use rondo_protocol::topology::{DurableState, MemberSpace};
 use rondo_storage::{Keyring, NodeDir, Wound};
 
-use crate::periodic_thread::PeriodicThread;
 use crate::shard::cache_limit::CacheLimit;
 use crate::shard::free_space::SpaceWatch;
 use crate::shard::mesh::{Mesh, WaitForRoom};
@@ -84,8 +82,6 @@ pub struct Node {
     failures: flume::Receiver<ShardFailure>,
     /// Handles of the threads that monitor the shards' file systems; dropping them ends the threads.
     spaces: Vec<SpaceWatch>,
-    /// Handle of the thread that checks the data directory's lock; dropping it ends the thread.
-    _hold_watch: PeriodicThread,
     /// Handle of the thread that monitors the machine's memory; dropping it ends the thread.
     _memory_watch: MemoryWatch,
     /// The initial limit of each shard's object cache.

@@ -18,7 +18,7 @@ use super::scripts::ScriptThread;
 use super::start_error::{StartError, contradiction};
 use super::start_topology::{self, StartTopology};
 use super::topology::{self, Outlook};
-use super::{Node, boot, hold_watch};
+use super::{Node, boot};
 use crate::config::NodeConfig;
 use crate::join::FoundingCommand;
 use crate::net::{ListenerKind, Port};
@@ -84,9 +84,6 @@ impl Node {
         let watch = |shard| SpaceWatch::start(shard, directory.shard_path(shard as u16), config.disk_free_min_bytes);
         let spaces = (0..shards).map(watch).collect::<Result<Vec<_>, _>>().map_err(StartError::Thread)?;
         let (failed, failures) = flume::unbounded();
-        let shared_spaces = spaces.iter().map(|watch| Arc::clone(&watch.space)).collect();
-        let hold_watch = hold_watch::start(Arc::clone(directory.hold()), shared_spaces, failed.clone());
-        let _hold_watch = hold_watch.map_err(StartError::Thread)?;
         let memory_watch = MemoryWatch::start(config.cache_sizing).map_err(StartError::Thread)?;
         let outlook = Arc::new(Outlook::new(view, Arc::clone(&config.certificate)));
         let (tasks, wanted) = flume::unbounded();
@@ -119,7 +116,6 @@ impl Node {
             directory,
             failures,
             spaces,
-            _hold_watch,
             cache_limit: CacheLimit::new(&config, Arc::clone(&memory_watch.headroom)),
             _memory_watch: memory_watch,
             life: Arc::default(),

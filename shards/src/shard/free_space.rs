@@ -15,7 +15,7 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use rondo_driver::DiskLook;
@@ -77,8 +77,6 @@ pub(crate) struct FreeSpace {
     /// The start time of the file system check in progress, or 0 if there is none. It is stored as microseconds since
     /// `started`, plus one so that it is never 0.
     looking_since: AtomicU64,
-    /// True if another process has taken over the data directory.
-    is_taken: AtomicBool,
     started: Started,
 }
 
@@ -104,9 +102,6 @@ impl FreeSpace {
     pub(crate) fn room(&self) -> Room {
         let kind = self.kind.load(Ordering::Acquire);
         let free_bytes = self.free_bytes.load(Ordering::Relaxed);
-        if self.is_taken.load(Ordering::Relaxed) {
-            return Room::Gone;
-        }
         match kind {
             1 => Room::Enough { free_bytes },
             2 => Room::Little { free_bytes },
@@ -146,11 +141,6 @@ impl FreeSpace {
             Room::ShutDown => 5,
         };
         self.kind.store(kind, Ordering::Release);
-    }
-
-    /// Permanently forbids writes to the directory.
-    pub(crate) fn take_away(&self) {
-        self.is_taken.store(true, Ordering::Relaxed);
     }
 
     /// Checks the free space and that the directory still exists. `inode` is the directory's device and inode at
@@ -370,8 +360,6 @@ mod tests {
         fs::remove_dir(&own).expect("removed");
         fs::rename(&aside, &own).expect("back");
         assert!(!look());
-        space.take_away();
-        assert!(look(), "another process has it");
     }
 
     #[test]

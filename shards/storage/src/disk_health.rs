@@ -73,8 +73,7 @@ pub enum Room {
         /// The number of free inodes, that is, of files that can still be created.
         free_inodes: u64,
     },
-    /// The data directory was removed, moved or replaced, or another process has locked it. Writes would go to the
-    /// wrong place or be lost.
+    /// The data directory was removed, moved or replaced. Writes would go to the wrong place or be lost.
     Gone,
     /// The file system fails every call until it is mounted again.
     ShutDown,
@@ -108,7 +107,7 @@ impl Room {
             Room::Little { free_bytes } => Some(format!("{} MiB are left", free_bytes >> 20)),
             Room::NoInodes { free_inodes, .. } => Some(format!("{free_inodes} inodes are left")),
             Room::Gone => Some(
-                "the data directory was removed, moved, replaced or unmounted, or another process has taken it: put it back, or stop this node"
+                "the data directory was removed, moved, replaced or unmounted: put it back, or stop this node"
                     .to_owned(),
             ),
             Room::ShutDown => Some(

@@ -132,16 +132,11 @@ pub enum DirectoryError {
     Unavailable(String),
     /// Another process is using the directory.
     #[error(
-        "{path} is in use by another process{which}; stop that node first, or choose another directory with \
+        "{path} is in use by another process; stop that node first, or choose another directory with \
          --data",
-        path = path.display(),
-        which = process.as_ref().map(|process| format!(", {process}")).unwrap_or_default()
+        path = path.display()
     )]
-    InUse {
-        path: PathBuf,
-        /// The process ID and name, if known.
-        process: Option<String>,
-    },
+    InUse { path: PathBuf },
     /// The directory is encrypted, and this process lacks the key.
     #[error("{}", describe_missing_key(path, missing))]
     Encrypted {

@@ -88,9 +88,8 @@ pub use memory::frozen::FrozenMemtable;
 pub use node_dir::relayout::{RelayoutError, RelayoutOptions, RelayoutReport, relayout};
 pub use node_dir::sizes::{ShardSizes, disk_bytes};
 pub use node_dir::{
-    Hold, HoldState, Identity, NodeDir, NodeDirOptions, abandon_directory, cluster_key_is_beside, damaged_parts,
-    directory_age, disk_number, has_served, node_key, read_commands, read_topology, unencrypted_bytes, write_commands,
-    write_topology,
+    Identity, NodeDir, NodeDirOptions, abandon_directory, cluster_key_is_beside, damaged_parts, directory_age,
+    disk_number, has_served, node_key, read_commands, read_topology, unencrypted_bytes, write_commands, write_topology,
 };
 pub use open_shard::{OpenShard, open_shard};
 pub use reads::cold_get::{ColdFound, ColdGet, ColdRead, ColdStep, PageRead};

@@ -1,7 +1,7 @@
 //! A data directory belongs to one node, and refuses others with a clear error.
 
 use crate::keyring;
-use rondo_storage::{Engine, HoldState, Identity, NodeDir, NodeDirOptions, read_topology, write_topology};
+use rondo_storage::{Engine, Identity, NodeDir, NodeDirOptions, read_topology, write_topology};
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
@@ -89,43 +89,8 @@ fn a_second_process_is_refused_though_somebody_has_removed_the_file_that_is_lock
     fs::remove_file(dir.path().join("LOCK")).expect("removable");
     assert!(refusal(dir.path(), &options()).contains("is in use by another process"));
     assert!(!dir.path().join("LOCK").exists(), "whoever was refused has changed nothing");
-    // Version 0.1.0 locks only that file, so it must be recreated.
-    assert_eq!(held.hold().look(), HoldState::Kept);
-    let lock = fs::File::open(dir.path().join("LOCK")).expect("made again");
-    assert!(lock.try_lock().is_err(), "and locked");
-    fs::remove_file(dir.path().join("LOCK")).expect("removable");
-    let other = fs::File::create(dir.path().join("LOCK")).expect("made by somebody else");
-    other.lock().expect("locked");
-    assert_eq!(held.hold().look(), HoldState::Taken);
     drop(held);
-    drop(other);
     NodeDir::open(dir.path(), &options()).expect("free again");
-}
-
-#[test]
-fn a_node_of_another_version_that_lost_its_lock_is_found_by_its_log() {
-    let dir = used();
-    let wal = dir.path().join("layout-0001/shard-000/wal");
-    fs::create_dir_all(&wal).expect("made");
-    let log = fs::File::create(wal.join("0000000000000001.log")).expect("made");
-    fs::remove_file(dir.path().join("LOCK")).expect("removable");
-    let program = private_dir();
-    symlink("/bin/sleep", program.path().join("rondo-old")).expect("a program of that name");
-    let mut node = std::process::Command::new(program.path().join("rondo-old"));
-    let mut node = node.arg("600").stdin(log).spawn().expect("a process");
-    // The parent resumes a moment before the child process has its name.
-    let name = format!("/proc/{}/comm", node.id());
-    let until = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    while !fs::read_to_string(&name).is_ok_and(|name| name.starts_with("rondo-old")) {
-        assert!(std::time::Instant::now() < until, "the process does not begin");
-        std::thread::yield_now();
-    }
-    let refused = NodeDir::open(dir.path(), &options()).map(drop);
-    node.kill().expect("ended");
-    node.wait().expect("ended");
-    let said = refused.expect_err("it is in use").to_string();
-    assert!(said.contains(&format!("another process, {} (rondo-old)", node.id())), "{said}");
-    NodeDir::open(dir.path(), &options()).expect("free now");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use loom::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use loom::sync::atomic::{AtomicU64, Ordering};
 
 use crate::support::spawn;
 

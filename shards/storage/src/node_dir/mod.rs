@@ -24,7 +24,6 @@ mod topology;
 pub use abandon::{abandon_directory, directory_age};
 pub use commands::{read_commands, write_commands};
 pub use encryption::{cluster_key_is_beside, unencrypted_bytes};
-pub use hold::{Hold, HoldState};
 pub use identity::Identity;
 pub use node_key::node_key;
 pub use parts::{damaged_parts, has_served};
@@ -33,8 +32,8 @@ pub use topology::{disk_number, read_topology, write_topology};
 use crate::cluster_keys::Keyring;
 use crate::error::DirectoryError;
 use crate::sorted_store::Engine;
+use hold::Hold;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 /// The settings of the node that opens a data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,13 +63,7 @@ pub struct NodeDir {
     /// provided that it changed no acknowledged data.
     may_stay_clean: bool,
     notices: Vec<String>,
-    hold: Arc<Hold>,
-}
-
-impl Drop for NodeDir {
-    fn drop(&mut self) {
-        self.hold.release();
-    }
+    _hold: Hold,
 }
 
 impl NodeDir {
@@ -135,11 +128,6 @@ impl NodeDir {
 
     pub fn keyring(&self) -> &Keyring {
         &self.keyring
-    }
-
-    /// The locks on the data directory, which a running node must check periodically.
-    pub fn hold(&self) -> &Arc<Hold> {
-        &self.hold
     }
 
     /// Notices about the directory for the operator.
@@ -210,7 +198,7 @@ impl Held {
         encryption::wrap_files_again(&self.path, &self.keyring)?;
         topology::seal_again(&self.path, &self.keyring)?;
         let Held { path, hold, keyring, notices, .. } = self;
-        Ok(NodeDir { path, identity, keyring, may_stay_clean, notices, hold: Arc::new(hold) })
+        Ok(NodeDir { path, identity, keyring, may_stay_clean, notices, _hold: hold })
     }
 }
 
