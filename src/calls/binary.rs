@@ -35,9 +35,6 @@ fn outcomes(node: &Node, kind: CallKind, members: &[NodeId]) -> Vec<Option<Resul
 pub(crate) fn body_of(outcome: Option<Result<CallAnswer, CallFailure>>) -> Result<Bytes, String> {
     match outcome.unwrap_or(Err(CallFailure::NoAnswer)).map_err(|failure| failure.to_string())? {
         CallAnswer { status: 200, body } => Ok(body),
-        CallAnswer { status: 501, .. } => {
-            Err("it runs a version without standbys: upgrade it to 0.4.0 or later".into())
-        }
         CallAnswer { body, .. } => Err(String::from_utf8_lossy(&body).into_owned()),
     }
 }

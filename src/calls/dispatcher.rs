@@ -56,7 +56,7 @@ fn handler_of(kind: CallKind) -> Handler {
         CallKind::Insight => {
             Handler::Slow(|services, question| services.with_node(|node| services.insight.answer_call(node, question)))
         }
-        CallKind::StandbyReport | CallKind::BoundReport => Handler::Follower(standby::on_report),
+        CallKind::BoundReport => Handler::Follower(standby::on_report),
         CallKind::OwnAnswer => Handler::Follower(|follower, _, now| Some(follower.own_answer(now))),
         CallKind::HasKeys => Handler::KeyCheck,
         CallKind::CheckStandbyVersion => Handler::Empty,
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn the_calls_of_a_standby_do_not_wait_behind_slow_ones() {
-        for kind in [CallKind::StandbyReport, CallKind::OwnAnswer, CallKind::HasKeys, CallKind::CheckStandbyVersion] {
+        for kind in [CallKind::BoundReport, CallKind::OwnAnswer, CallKind::HasKeys, CallKind::CheckStandbyVersion] {
             assert!(!matches!(handler_of(kind), Handler::Slow(_)), "{kind:?}");
         }
     }

@@ -3,7 +3,7 @@
 use rondo_common::admin_api::insight::{RecordedCommand, SlowQuery};
 use serde::{Deserialize, Serialize};
 
-/// The kind of a call. Request and response are JSON, unless the kind is binary.
+/// The kind of a call. Request and response are JSON, unless the kind is binary. The number 10 is retired.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u16)]
 pub(crate) enum CallKind {
@@ -31,8 +31,6 @@ pub(crate) enum CallKind {
     CheckVersion = 8,
     /// Asks for the called node's part of a report ([`crate::insight`]). The request is a [`Question`].
     Insight = 9,
-    /// Binary. Takes the `MemberReport` of a standby's member, and returns a `KeeperAnswer`.
-    StandbyReport = 10,
     /// Binary. Returns the keeper's own `KeeperAnswer`.
     OwnAnswer = 11,
     /// Binary. Returns the byte 1 if the node stores any key, and otherwise 0.
@@ -42,7 +40,7 @@ pub(crate) enum CallKind {
     /// Delays the next step of a move while the request's field `is_held` is true. The response's field `lacks_snapshot`
     /// is true if a backup runs on the called node and has not taken its snapshot.
     HoldMove = 14,
-    /// Binary. Like `StandbyReport`, with what bounds the copy. The answer may have a forecast.
+    /// Binary. Takes the `MemberReport` of a standby's member, and returns a `KeeperAnswer`.
     BoundReport = 15,
 }
 
@@ -105,7 +103,7 @@ pub(crate) enum RestartCall {
 }
 
 impl CallKind {
-    const ALL: [CallKind; 15] = [
+    const ALL: [CallKind; 14] = [
         CallKind::Backup,
         CallKind::ShowJob,
         CallKind::CancelJob,
@@ -115,7 +113,6 @@ impl CallKind {
         CallKind::Prune,
         CallKind::CheckVersion,
         CallKind::Insight,
-        CallKind::StandbyReport,
         CallKind::OwnAnswer,
         CallKind::HasKeys,
         CallKind::CheckStandbyVersion,
@@ -138,7 +135,7 @@ mod tests {
         let known: Vec<String> =
             (0..100).filter_map(|number| Some(format!("{number} {:?}", CallKind::of(number)?))).collect();
         let released = "1 Backup, 2 ShowJob, 3 CancelJob, 4 Keys, 5 CheckTarget, 6 BackupRecord, 7 Prune, \
-            8 CheckVersion, 9 Insight, 10 StandbyReport, 11 OwnAnswer, 12 HasKeys, 13 CheckStandbyVersion, 14 HoldMove, \
+            8 CheckVersion, 9 Insight, 11 OwnAnswer, 12 HasKeys, 13 CheckStandbyVersion, 14 HoldMove, \
             15 BoundReport";
         assert_eq!(known.join(", "), released);
     }

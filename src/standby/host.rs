@@ -1,7 +1,6 @@
 //! The thread that runs the node's [`StandbyFollower`]: it performs the follower's actions, and returns their outcomes.
 //! It also runs the [`SiteWatcher`].
 
-use std::collections::BTreeMap;
 use std::io;
 use std::num::NonZeroU16;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,7 +14,7 @@ use rondo_protocol::causality::Hlc;
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::{self, Now};
 use rondo_protocol::standby::follower::{ClockLead, KeeperAnswer, MemberReport, StandbyAction, StandbyFollower};
-use rondo_protocol::standby::limits::{OLD_REPORTS_FOR, SILENT_AFTER, SITES_AWAITED_AT_START};
+use rondo_protocol::standby::limits::{SILENT_AFTER, SITES_AWAITED_AT_START};
 use rondo_protocol::standby::watch::SiteVerdict;
 use rondo_protocol::standby::{CopyOutcome, StandbyOutcome, StandbyReply, StandbyTask};
 use rondo_protocol::topology::site::LinkLogin;
@@ -23,7 +22,7 @@ use rondo_protocol::topology::{Release, Topology};
 use rondo_protocol::view::ClusterView;
 use rondo_protocol::wire::SiteSummary;
 use rondo_protocol::wire::reply::Refusal;
-use rondo_shards::{CallAnswer, IncomingCall, Node, NodeStatus, SiteNotice};
+use rondo_shards::{IncomingCall, Node, NodeStatus, SiteNotice};
 use tokio::task::JoinSet;
 
 use super::report::{LinkProgress, site_report};
@@ -61,8 +60,6 @@ struct HostThread {
     /// The connections to the primary, and what they were made from.
     connections: Option<(Arc<SiteConnections>, LinkTrust)>,
     running: JoinSet<Option<ActionOutcome>>,
-    /// The keepers of version 0.5.0 or earlier, and when each has refused a report.
-    old_keepers: BTreeMap<NodeId, Instant>,
     published_at: Instant,
     /// When the follower began with its link.
     linked_at: Instant,
@@ -76,8 +73,6 @@ enum ActionOutcome {
     Reply(u64, Result<(StandbyReply, usize), String>),
     Copied(u64, CopyOutcome),
     Answer(NodeId, KeeperAnswer),
-    /// The keeper does not know the current form of a report.
-    OldKeeper(NodeId),
 }
 
 impl StandbyHost {
@@ -103,7 +98,6 @@ impl StandbyHost {
             follower: None,
             connections: None,
             running: JoinSet::new(),
-            old_keepers: BTreeMap::new(),
             published_at: Instant::now(),
             linked_at: Instant::now(),
             problem: String::new(),
@@ -226,17 +220,10 @@ impl HostThread {
                 });
             }
             StandbyAction::Report { to, report } => {
-                self.old_keepers.retain(|_, refused_at| refused_at.elapsed() < OLD_REPORTS_FOR);
-                let (kind, report) = match self.old_keepers.contains_key(&to) {
-                    true => (CallKind::StandbyReport, report.in_old_form()),
-                    false => (CallKind::BoundReport, report),
-                };
-                let outcome = node.call(to, kind as u16, report.to_bytes(), SILENT_AFTER);
+                let outcome = node.call(to, CallKind::BoundReport as u16, report.to_bytes(), SILENT_AFTER);
                 self.running.spawn(async move {
-                    match outcome.recv_async().await.ok() {
-                        Some(Ok(CallAnswer { status: 501, .. })) => Some(ActionOutcome::OldKeeper(to)),
-                        outcome => Some(ActionOutcome::Answer(to, KeeperAnswer::decode(body_of(outcome).ok()?).ok()?)),
-                    }
+                    let body = body_of(outcome.recv_async().await.ok()).ok()?;
+                    Some(ActionOutcome::Answer(to, KeeperAnswer::decode(body).ok()?))
                 });
             }
             StandbyAction::Propose(change) => node.propose(*change),
@@ -250,7 +237,6 @@ impl HostThread {
             (ActionOutcome::Reply(id, reply), Some(follower)) => follower.on_reply(id, reply, now),
             (ActionOutcome::Copied(id, outcome), Some(follower)) => follower.on_copied(id, outcome, now),
             (ActionOutcome::Answer(keeper, answer), Some(follower)) => follower.on_answer(keeper, answer, now),
-            (ActionOutcome::OldKeeper(keeper), _) => drop(self.old_keepers.insert(keeper, Instant::now())),
             (ActionOutcome::Reply(..) | ActionOutcome::Copied(..) | ActionOutcome::Answer(..), None) => {}
         }
     }
@@ -323,7 +309,7 @@ fn log_releases(before: Option<&Topology>, topology: &Topology) {
     }
 }
 
-/// The handler of [`CallKind::StandbyReport`] and [`CallKind::BoundReport`].
+/// The handler of [`CallKind::BoundReport`].
 pub(crate) fn on_report(follower: &mut StandbyFollower, call: &IncomingCall, now: Now) -> Option<KeeperAnswer> {
     follower.on_report(call.from(), &MemberReport::decode(call.body.clone()).ok()?, now)
 }

@@ -1,5 +1,5 @@
 //! Estimates the size of a primary's data from a few pages of one shard. Tokens are hashes, so any range is a fair
-//! sample. The pages are ordinary pulls, which a primary of 0.4.0 and the right `--copy` allow too.
+//! sample. The pages are ordinary pulls, which the right `--copy` allows too.
 
 use std::collections::BTreeMap;
 use std::time::Instant;

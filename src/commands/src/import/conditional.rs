@@ -12,13 +12,6 @@ use crate::transfer::retry::Retrier;
 use crate::transfer::saved_write::{KeyState, SavedWrite};
 use crate::transfer::{ExpiringValue, Record, fence_counter, now_millis};
 
-#[derive(Clone, Copy)]
-pub(super) struct SavedMode {
-    pub(super) backdates: bool,
-    /// False for the files that an operator imports without a review.
-    pub(super) is_reviewed: bool,
-}
-
 pub(super) enum SavedOutcome {
     Stored,
     /// The key has the saved values already.
@@ -30,11 +23,12 @@ pub(super) enum SavedOutcome {
 }
 
 impl Store {
-    /// Applies `writes`, and returns each with its outcome.
+    /// Applies `writes`, and returns each with its outcome. `is_reviewed` is false for the files that an operator
+    /// imports without a review.
     pub(super) fn apply_saved(
         &self,
         writes: Vec<SavedWrite>,
-        mode: SavedMode,
+        is_reviewed: bool,
     ) -> Result<Vec<(SavedWrite, SavedOutcome)>, Failure> {
         let mut outcomes: Vec<Option<SavedOutcome>> = Vec::with_capacity(writes.len());
         for write in &writes {
@@ -45,7 +39,7 @@ impl Store {
             let (open, mut failed) =
                 ((0..writes.len()).filter(|index| outcomes[*index].is_none()).collect(), Vec::new());
             let attempt = |open, round: &mut Round<usize>| {
-                self.apply_once((&writes, open), mode, &mut outcomes, round);
+                self.apply_once((&writes, open), is_reviewed, &mut outcomes, round);
                 Ok(())
             };
             let give_up = |index, error: Error| match error {
@@ -86,7 +80,7 @@ impl Store {
     fn apply_once(
         &self,
         (writes, open): (&[SavedWrite], Vec<usize>),
-        SavedMode { backdates, is_reviewed }: SavedMode,
+        is_reviewed: bool,
         outcomes: &mut [Option<SavedOutcome>],
         round: &mut Round<usize>,
     ) {
@@ -117,7 +111,7 @@ impl Store {
             });
         }
         if !self.is_dry_run {
-            round.put(changes, |operations| self.write_backdated(operations, backdates));
+            round.put(changes, |operations| self.write_backdated(operations));
         }
     }
 

@@ -22,7 +22,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::ImportArguments;
-use super::conditional::{SavedMode, SavedOutcome};
+use super::conditional::SavedOutcome;
 use super::input::Input;
 use super::store::Store;
 use crate::connection::admin_client::call;
@@ -32,9 +32,6 @@ use crate::limits::{IMPORT_LONG_ROW_BYTES_MAX, KEYSPACE_ARRIVES_WITHIN, SAVED_WR
 use crate::transfer::saved_write::{KEYSPACES_FILE, PROGRESS_FILE, SavedWrite};
 use crate::transfer::{bad_input, find_keyspace};
 use crate::{eprint_line, show};
-
-const OLD_PRIMARY: &str = "rondo: the primary runs version 0.5.0 or earlier. In an lww keyspace, a write of a program at \
-    the very moment of the import can be lost";
 
 /// The kinds of writes that are applied without a review.
 const UNREVIEWED: [UnsentKind; 2] = [UnsentKind::Missing, UnsentKind::Deleted];
@@ -122,9 +119,6 @@ impl<'a> SavedImport<'a> {
         };
         let (lacking, client) = (file.map(read).transpose()?.unwrap_or_default(), arguments.target.connect()?);
         let conflicts = arguments.rejects.clone().unwrap_or_else(|| format!("{stem}.conflicts.jsonl").into());
-        if !can_backdate(&client) {
-            eprint_line(OLD_PRIMARY);
-        }
         Ok(SavedImport {
             arguments,
             client,
@@ -139,7 +133,7 @@ impl<'a> SavedImport<'a> {
         let name = input.name().to_owned();
         let path = std::path::absolute(&name)?;
         let is_in = |kind: &UnsentKind| path.parent().is_some_and(|folder| folder.ends_with(kind.directory()));
-        let mode = SavedMode { backdates: can_backdate(&self.client), is_reviewed: !UNREVIEWED.iter().any(is_in) };
+        let is_reviewed = !UNREVIEWED.iter().any(is_in);
         let (mut text, mut group, mut bytes) = (BufReader::new(input.into_text()), Vec::new(), 0);
         for number in 1_u64.. {
             let bad = |why: &dyn std::fmt::Display| bad_input(format!("{name}, line {number}: {why}"));
@@ -159,14 +153,14 @@ impl<'a> SavedImport<'a> {
             bytes += write.bytes();
             group.push(write);
             if SAVED_WRITES_MAX <= group.len() || SAVED_WRITES_BYTES <= bytes {
-                self.apply_group(core::mem::take(&mut group), mode)?;
+                self.apply_group(core::mem::take(&mut group), is_reviewed)?;
                 bytes = 0;
             }
         }
-        self.apply_group(group, mode)
+        self.apply_group(group, is_reviewed)
     }
 
-    fn apply_group(&mut self, group: Vec<SavedWrite>, mode: SavedMode) -> Result<(), Failure> {
+    fn apply_group(&mut self, group: Vec<SavedWrite>, is_reviewed: bool) -> Result<(), Failure> {
         let mut by_keyspace = BTreeMap::<String, Vec<SavedWrite>>::new();
         for write in group {
             self.tally.read += 1;
@@ -178,7 +172,7 @@ impl<'a> SavedImport<'a> {
                 self.tally.stored += writes.len() as u64;
                 continue;
             };
-            for (write, outcome) in store.apply_saved(writes, mode)? {
+            for (write, outcome) in store.apply_saved(writes, is_reviewed)? {
                 self.count(write, outcome)?;
             }
         }
@@ -273,11 +267,6 @@ impl<'a> SavedImport<'a> {
             SavedTally { .. } => Exit::Done,
         })
     }
-}
-
-fn can_backdate(client: &Client) -> bool {
-    let routing = client.routing();
-    routing.extras().is_some()
 }
 
 fn list(directory: &Path) -> std::io::Result<Vec<PathBuf>> {

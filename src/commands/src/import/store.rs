@@ -181,8 +181,8 @@ impl Store {
         self.client.batch(gets, &self.reads.clone().level(Level::Quorum).quorum(QuorumKind::Strict))
     }
 
-    pub(super) fn write_backdated(&self, writes: Vec<Operation>, backdates: bool) -> Answers {
-        let is_backdated = backdates && self.keyspace.policy == ConflictPolicy::Lww;
+    pub(super) fn write_backdated(&self, writes: Vec<Operation>) -> Answers {
+        let is_backdated = self.keyspace.policy == ConflictPolicy::Lww;
         self.client.batch(writes, &self.reads.clone().level(self.level.unwrap_or_default()).backdated(is_backdated))
     }
 

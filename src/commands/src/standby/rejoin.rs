@@ -175,11 +175,11 @@ pub(super) fn rejoin(arguments: &RejoinArguments, target: &AdminTarget) -> Outco
     })
 }
 
-/// The history that the site with the topology `site` reports at `addresses` to the cluster `own`.
+/// The history that the site with the topology `site` reports at `addresses` to the cluster `own`. If no node answers,
+/// it is the history that `site` shows.
 async fn history_of(own: &Topology, site: &Topology, addresses: &[String]) -> SiteHistory {
     let asked = ask_site(own, KnownSite { cluster_id: site.cluster_id, addresses: addresses.to_vec() }).await;
-    // A site of 0.5.0 keeps no history, and dates no term. Its topology tells what it knows.
-    asked.filter(|standing| standing.term.began != Hlc(0)).map_or_else(|| site.history(), |standing| standing.history)
+    asked.map_or_else(|| site.history(), |standing| standing.history)
 }
 
 /// The settings with which `rondo import` creates a keyspace that only the former primary has.

@@ -10,7 +10,6 @@ use rondo_client::tls::explain;
 use rondo_protocol::access::is_same_machine;
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::node::ShardIndex;
-use rondo_protocol::standby::STANDBY_SINCE_VERSION;
 use rondo_protocol::standby::limits::PULL_WITHIN;
 use rondo_protocol::wire::hello::HelloLogin;
 use rondo_protocol::wire::{ClientHello, ErrorReply, Opcode, ServerHello, missing_bytes, next_frame};
@@ -25,6 +24,7 @@ use super::trust::SiteTrust;
 use crate::limits::{
     LINK_CONNECT_WITHIN, LINK_LOOK_UP_WITHIN, LINK_NEXT_ADDRESS_AFTER, LINK_RESOLVED_MAX, LINK_WRITE_BYTES,
 };
+use crate::version::{UPGRADE_STEP, is_too_old};
 
 const CLIENT_NAME: &str = concat!("rondo-standby-link/", env!("CARGO_PKG_VERSION"));
 
@@ -38,7 +38,7 @@ trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
-/// The error reply of a node.
+/// The error reply of a node, or the reason why a node that has answered is unusable.
 #[derive(Debug)]
 struct Refused(String);
 
@@ -140,8 +140,8 @@ async fn greet(
     ClientHello { login, ..ClientHello::new(CLIENT_NAME, Some(shard)) }.encode(1, &mut frame);
     let hello =
         ServerHello::decode(exchange(&mut stream, &frame, Opcode::HelloReply).await?).map_err(io::Error::other)?;
-    if hello.version < STANDBY_SINCE_VERSION {
-        return Err(io::Error::other("it runs a version of rondo without standbys: upgrade it to 0.4.0 or later"));
+    if hello.extras.as_ref().is_none_or(|extras| is_too_old(&extras.program)) {
+        return Err(io::Error::other(Refused(format!("its version of rondo is too old: {UPGRADE_STEP}"))));
     }
     let node = SiteNode { cluster_id: hello.cluster_id, id: hello.node };
     Ok((SiteConnection { stream, node, used_at: Instant::now() }, hello))

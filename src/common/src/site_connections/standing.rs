@@ -30,9 +30,11 @@ pub async fn ask_site(own: &Topology, KnownSite { cluster_id, addresses }: Known
     while answers.len() < SITE_ANSWERS_AWAITED
         && let Ok(Some(answer)) = timeout_at(until, asked.join_next()).await
     {
-        if let Ok(Ok(Some(answer))) = answer
-            && let Some(standing) = SiteStanding::decode(cluster_id, answer)
-        {
+        let standing = match answer {
+            Ok(Ok(answer)) => SiteStanding::decode(cluster_id, answer),
+            Ok(Err(_)) | Err(_) => None,
+        };
+        if let Some(standing) = standing {
             answers.push(standing);
             until = until.min(Instant::now() + SITE_NODES_ASKED_APART);
         }
@@ -41,8 +43,8 @@ pub async fn ask_site(own: &Topology, KnownSite { cluster_id, addresses }: Known
     answers.into_iter().max_by_key(|it| (it.history.latest().rank(), it.term.rank(), progress(it)))
 }
 
-/// The body of the reply. `None` if the node does not know the query.
-async fn exchange(address: &str, body: &[u8]) -> io::Result<Option<Bytes>> {
+/// Returns the body of the reply.
+async fn exchange(address: &str, body: &[u8]) -> io::Result<Bytes> {
     let mut query = Vec::new();
     let frame = begin_frame(&mut query, Opcode::Standby, 1);
     query.extend(body);
@@ -52,7 +54,10 @@ async fn exchange(address: &str, body: &[u8]) -> io::Result<Option<Bytes>> {
     let mut received = BytesMut::new();
     loop {
         if let Some(reply) = next_frame(&mut received, SITE_ANSWER_BYTES_MAX).map_err(io::Error::other)? {
-            return Ok((reply.header.known_opcode().ok() == Some(Opcode::StandbyReply)).then_some(reply.body));
+            if reply.header.known_opcode().ok() != Some(Opcode::StandbyReply) {
+                return Err(io::ErrorKind::Unsupported.into());
+            }
+            return Ok(reply.body);
         }
         if stream.read_buf(&mut received).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());

@@ -4,8 +4,7 @@ use super::Summary;
 
 pub(super) const REQUESTS_FAIL: &str = "Requests fail at";
 
-/// The beginnings of the sentences in which a standby and a fenced cluster state their roles. Nodes of 0.4.0 tell
-/// clients their role in no other way.
+/// The beginnings of the sentences in which a standby and a fenced cluster state their roles.
 const REFUSING_ROLES: [&str; 2] = ["This cluster is a standby", "This cluster takes no writes"];
 
 /// The words after the address of a standby that the primary has given up.
