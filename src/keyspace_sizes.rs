@@ -46,7 +46,7 @@ pub(crate) fn keyspace_sizes(status: &NodeStatus) -> Vec<KeyspaceSize> {
             keys: size.map(|size| size.keys),
             bytes: size.map(|size| size.bytes),
             is_estimate: size.is_none_or(|size| size.is_estimate || view.next.is_some()),
-            lacks_keys: Some(troubles.contains(Trouble::DataLost) && view.copies_of(keyspace) == 1),
+            lacks_keys: troubles.contains(Trouble::DataLost) && view.copies_of(keyspace) == 1,
             compression_ratio: compressed_here(status, keyspace).ratio().map(|ratio| (ratio * 100.0).round() / 100.0),
         }
     };

@@ -165,7 +165,7 @@ fn execute(insight: &Insight, node: &Node, topology: Topology, params: ClusterPa
         }
         ClusterParams::CreateKeyspace(params) => {
             let keyspace = keyspace_of(&params, None)?;
-            let (policy, users) = (Some(policy_word(keyspace.policy).to_owned()), users_of(&params.name));
+            let (policy, users) = (policy_word(keyspace.policy).to_owned(), users_of(&params.name));
             let compression = compression::ordered(&topology, &params.name, params.compression.as_deref())?;
             let CommittedChange { epoch, can_lose } =
                 commit_change(node, &topology, TopologyChange::CreateKeyspace(keyspace))?;
@@ -289,7 +289,7 @@ fn move_keys(
 
 /// Gets the members to agree on `change`, unless it would reduce availability.
 fn commit_change(node: &Node, topology: &Topology, change: TopologyChange) -> Result<CommittedChange, Refusal> {
-    let can_lose = Some(tolerance_after(node, topology, &change)?);
+    let can_lose = tolerance_after(node, topology, &change)?;
     Ok(CommittedChange { epoch: decide(node, change)?, can_lose })
 }
 

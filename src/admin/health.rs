@@ -11,7 +11,6 @@ use rondo_common::quorums::{gaining, keyless};
 use rondo_common::summary::{Member, RingFacts, Summary};
 use rondo_common::text::counted;
 use rondo_protocol::causality::Hlc;
-use rondo_protocol::limits::CLOCK_SKEW_MAX;
 use rondo_protocol::standby::watch::SiteVerdict;
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_protocol::verdict::MemberReport;
@@ -224,17 +223,14 @@ fn peer_report(peer: &PeerStatus, missing: &MissingReplicas<'_>) -> Option<Membe
     if missing.nodes.contains(&peer.name.as_str()) {
         return None;
     }
-    let Some(MemberSaid { clock_ahead_millis, wounded_vnodes, pairs_behind, troubles, .. }) = peer.said else {
+    let Some(MemberSaid { wounded_vnodes, pairs_behind, troubles, .. }) = peer.said else {
         return Some(MemberReport::default());
     };
     // While a node is unreachable, every other node has a backlog of anti-entropy comparisons with it. Ignore the
     // backlog in that case, so that healthy nodes are not reported as out of sync.
     let comparisons_left = if missing.nodes.is_empty() { pairs_behind } else { 0 };
-    // Peers of an older version report no health problems, only their clock offset, so derive the clock problem from
-    // that.
-    let is_apart = CLOCK_SKEW_MAX.as_millis() < clock_ahead_millis.unsigned_abs().into();
     Some(MemberReport {
-        troubles: troubles.unwrap_or_else(|| is_apart.then_some(Trouble::ClockApart).into_iter().collect()),
+        troubles: troubles.unwrap_or_default(),
         sync: SyncState { wounded_vnodes, comparisons_left, ..SyncState::default() },
         unreachable: peer.cannot_reach.clone(),
     })

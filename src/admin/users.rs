@@ -82,7 +82,7 @@ fn execute(node: &Node, params: UserParams) -> Result<Response, Refusal> {
     let epoch = decide(node, change)?;
     Ok(match effect {
         AccessChange::Created { name, password, is_first } => {
-            CREATE_USER.respond(&CreatedUser { name, password, is_first: Some(is_first), epoch })
+            CREATE_USER.respond(&CreatedUser { name, password, is_first, epoch })
         }
         AccessChange::User { name } => {
             let warning = unaware_standby(&topology, &amended.access, &name);

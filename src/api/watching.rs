@@ -32,7 +32,7 @@ pub(super) enum Followed {
     Keys(Vec<Bytes>),
     Feed {
         wanted: FeedWanted,
-        /// Whether [`Update::Listing`] is sent. A consumer must ask for it, because those of 0.2.0 do not know it.
+        /// Whether [`Update::Listing`] is sent. A consumer must ask for it, because others do not expect it.
         resumes_listing: bool,
     },
 }

@@ -56,9 +56,9 @@ fn exchange(lifecycle: &Lifecycle, record: &RecordFile, peers: &BTreeSet<NodeId>
     let answers = ask(lifecycle, CallKind::BackupRecord, peers.iter().map(|peer| (*peer, question.clone())));
     let take = |answer: Value| {
         record.merge(&serde_json::from_value(answer["record"].clone()).unwrap_or_default());
-        PeerAnswer { is_busy: answer["is_busy"] == true, now: answer["now"].as_u64() }
+        Some(PeerAnswer { is_busy: answer["is_busy"] == true, now: answer["now"].as_u64()? })
     };
-    answers.into_iter().flatten().map(take).collect()
+    answers.into_iter().flatten().filter_map(take).collect()
 }
 
 fn reachable_peers(status: &NodeStatus) -> BTreeSet<NodeId> {

@@ -49,8 +49,8 @@ pub(super) struct ScheduleFacts {
 pub(super) struct PeerAnswer {
     /// True if it coordinates a backup.
     pub(super) is_busy: bool,
-    /// Its wall clock, unless its version is too old.
-    pub(super) now: Option<u64>,
+    /// Its wall clock.
+    pub(super) now: u64,
 }
 
 pub(super) enum ScheduleEvent {
@@ -142,7 +142,7 @@ fn announce_failure(failure: &str, facts: &ScheduleFacts) -> ScheduleAction {
 /// make backups that are not due, and prune some that have not expired.
 fn must_wait(answers: &[PeerAnswer], now: u64) -> bool {
     let is_far = |time: u64| BACKUP_CLOCK_AHEAD_MAX.as_millis() < u128::from(time.abs_diff(now));
-    let far = answers.iter().filter(|answer| answer.now.is_some_and(is_far)).count();
+    let far = answers.iter().filter(|answer| is_far(answer.now)).count();
     let mut is_busy = answers.iter().any(|answer| answer.is_busy);
     if is_planted(CommandBug::BusyPeerIgnored) {
         is_busy = false;
@@ -214,7 +214,7 @@ mod tests {
     #[test]
     fn a_member_whose_clock_is_wrong_begins_no_backup() {
         let waits = |minutes: &[u64]| {
-            let answer = |time: &u64| PeerAnswer { is_busy: false, now: Some(time * MINUTE) };
+            let answer = |time: &u64| PeerAnswer { is_busy: false, now: time * MINUTE };
             must_wait(&minutes.iter().map(answer).collect::<Vec<_>>(), 100 * MINUTE)
         };
         assert_eq!([&[][..], &[99, 101], &[99, 1], &[1, 1], &[1]].map(waits), [false, false, false, true, true]);

@@ -131,10 +131,8 @@ impl ScheduleWorld {
             ScheduleAction::Exchange(peers) => drop(self.exchange(me, peers)),
             ScheduleAction::Consult(peers) => {
                 self.members[me].consulted = self.exchange(me, peers);
-                let answer = |peer: &usize| PeerAnswer {
-                    is_busy: self.members[*peer].job.is_some(),
-                    now: Some(self.clock(*peer)),
-                };
+                let answer =
+                    |peer: &usize| PeerAnswer { is_busy: self.members[*peer].job.is_some(), now: self.clock(*peer) };
                 return Ok(Some(ScheduleEvent::Consulted(self.members[me].consulted.iter().map(answer).collect())));
             }
             ScheduleAction::Begin(_) => {

@@ -17,8 +17,6 @@ use crate::limits::{CLIENT_NAME_CHARACTERS_MAX, CONNECTIONS_LISTED_MAX, USERS_LI
 pub(super) struct NodeClients {
     users: Vec<UserLoad>,
     connections: Vec<ConnectionLoad>,
-    /// Nodes up to 0.5.0 omit them.
-    #[serde(default)]
     unsupported: Vec<UnsupportedCalls>,
 }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanCount, HumanDuration};
-use rondo_common::admin_api::insight::{LikeliestCause, ShownKey, Unanswered, UnansweredCause, share};
+use rondo_common::admin_api::insight::{LikeliestCause, ShownKey, Unanswered, share};
 use rondo_common::text::counted;
 
 use super::evidence::{CoreEvidence, Evidence};
@@ -172,12 +172,12 @@ impl Findings<'_> {
 }
 
 fn silent_member(findings: &Findings<'_>) -> Option<LikeliestCause> {
-    findings.unanswered.iter().find(|one| one.cause() == UnansweredCause::Failed).map(missing)
+    findings.unanswered.iter().find(|one| !one.is_unreachable()).map(missing)
 }
 
 /// No request waits for a member that is known to be down, so it is a cause only through the load that it leaves behind.
 fn unreachable_member(findings: &Findings<'_>) -> Option<LikeliestCause> {
-    findings.unanswered.iter().find(|one| one.cause() == UnansweredCause::Unreachable).map(missing)
+    findings.unanswered.iter().find(|one| one.is_unreachable()).map(missing)
 }
 
 fn missing(Unanswered { node, why }: &Unanswered) -> LikeliestCause {

@@ -1,7 +1,7 @@
 //! Asks all members for the plan and for each step of a rolling restart. [`crate::restart`] has the invariants.
 
-use rondo_common::admin_api::insight::{Unanswered, UnansweredCause};
-use rondo_common::admin_api::restart::{RestartParams, RestartPlan, RestartState, RestartStep, TOO_OLD};
+use rondo_common::admin_api::insight::Unanswered;
+use rondo_common::admin_api::restart::{RestartParams, RestartPlan, RestartState, RestartStep};
 use rondo_shards::Node;
 
 use super::Insight;
@@ -46,12 +46,8 @@ pub(crate) fn end(insight: &Insight, node: &Node) -> Result<RestartState, NotRes
 /// Makes all members check their installed programs. The error names each member with a problem.
 fn check_all(insight: &Insight, node: &Node) -> Result<Vec<CheckedMember>, NotRestarted> {
     let answers = insight.ask_all::<Result<CheckedMember, String>>(node, &Question::Restart(RestartCall::Check));
-    let explain = |member @ Unanswered { node, why }: &Unanswered| match member.cause() {
-        UnansweredCause::EarlierVersion => format!("{node}: {TOO_OLD}"),
-        UnansweredCause::Unreachable | UnansweredCause::Failed => {
-            format!("{node}: {why}; start it, or replace it if it is lost")
-        }
-    };
+    let explain =
+        |Unanswered { node, why }: &Unanswered| format!("{node}: {why}; start it, or replace it if it is lost");
     let (mut checked, mut problems) = (Vec::new(), Vec::from_iter(answers.unanswered.iter().map(explain)));
     for (name, answer) in answers.of {
         match answer {

@@ -18,7 +18,7 @@ use crate::keyspace_sizes::{compressed_here, stored_here};
 pub(crate) struct SpaceAnswer {
     free_bytes: Option<u64>,
     reserve_bytes: Option<u64>,
-    /// See [`Node::file_system`]. Version 0.4.0 omits it.
+    /// See [`Node::file_system`].
     pub(crate) file_system: Option<String>,
     /// The disk space of each keyspace. `None` while the member lacks keys.
     pub(crate) stored_bytes: Option<BTreeMap<String, u64>>,
@@ -36,13 +36,9 @@ impl SpaceAnswer {
     }
 }
 
-/// Returns the answers by the names of the members. Members of version 0.3.0 or earlier do not answer.
+/// Returns the answers by the names of the members.
 pub(crate) fn of_all(insight: &Insight, node: &Node) -> (BTreeMap<String, SpaceAnswer>, Vec<Unanswered>) {
-    let Answers { of, mut unanswered } = insight.ask_all::<SpaceAnswer>(node, &Question::Space);
-    // Their error lists all the questions that they know, which is too long for a plan.
-    for member in unanswered.iter_mut().filter(|member| member.why.contains("unknown variant")) {
-        member.why = "its version does not report it".to_owned();
-    }
+    let Answers { of, unanswered } = insight.ask_all::<SpaceAnswer>(node, &Question::Space);
     (of.into_iter().collect(), unanswered)
 }
 

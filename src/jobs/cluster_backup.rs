@@ -211,9 +211,8 @@ fn conclude(plan: &Plan, view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> 
     let manifest =
         |node: &String| BackupManifest { node: node.clone(), cover: Some(cover.clone()), ..plan.pattern.clone() };
     let coverage = judge(&made.keys().map(manifest).collect::<Vec<_>>());
-    // Count only member backups that report no data loss. Exclude those from rondo 0.1.0, which may omit keys; their
-    // results lack the field `good`.
-    let intact = made.iter().filter(|(_, result)| result.good.is_some() && result.losses.is_empty());
+    // Count only member backups that report no data loss.
+    let intact = made.iter().filter(|(_, result)| result.losses.is_empty());
     let intact: Vec<_> = intact.map(|(node, _)| manifest(node)).collect();
     let is_good = plan.params.keyspace.is_none() && !intact.is_empty() && judge(&intact).is_whole() == Some(true);
     if made.is_empty() {
@@ -231,7 +230,7 @@ fn conclude(plan: &Plan, view: &ClusterView, parts: &BTreeMap<NodeId, Part>) -> 
         members: made,
         missing,
         whole: coverage.is_whole(),
-        good: Some(is_good),
+        good: is_good,
         coverage,
     };
     Ended { state, message, result: Some(JobResult::ClusterBackup(result)) }

@@ -154,8 +154,8 @@ impl Ended {
     /// True if the job has made a backup that holds every key of the cluster.
     pub(crate) fn is_good_backup(&self) -> bool {
         match &self.result {
-            Some(JobResult::Backup(result)) => result.good == Some(true),
-            Some(JobResult::ClusterBackup(result)) => result.good == Some(true),
+            Some(JobResult::Backup(result)) => result.good,
+            Some(JobResult::ClusterBackup(result)) => result.good,
             Some(JobResult::Prune(_) | JobResult::Scrub(_) | JobResult::Repair(_)) | None => false,
         }
     }

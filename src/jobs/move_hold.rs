@@ -1,7 +1,7 @@
 //! Delays the next step of a move until all members have taken the snapshots for a cluster backup.
 //!
-//! The hold only makes it likely that the snapshots share an epoch: it expires, members up to 0.4.0 refuse it, and other
-//! changes of the topology go on. [`super::cluster_backup`] compares the epochs.
+//! The hold only makes it likely that the snapshots share an epoch: it expires, and other changes of the topology go on.
+//! [`super::cluster_backup`] compares the epochs.
 
 use std::sync::Arc;
 use std::time::Instant;

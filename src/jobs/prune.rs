@@ -5,7 +5,6 @@ use std::sync::Arc;
 use rondo_common::admin_api::jobs::{JobResult, PruneResult};
 use rondo_common::backups::retention::{Pruned, Retention, prune};
 use rondo_common::backups::{Location, RetryPolicy};
-use rondo_common::clock::unix_millis;
 use rondo_storage::backup::{BackupError, Repository};
 use serde::{Deserialize, Serialize};
 
@@ -17,20 +16,24 @@ pub(crate) struct PruneParams {
     to: Location,
     /// The retention cutoff, in milliseconds since 1970. Backups made since then are kept.
     cutoff_millis: u64,
-    /// See [`Retention`]. Members of version 0.2.0 neither send nor use this field and the next one.
-    now_millis: Option<u64>,
-    interval_max_millis: Option<u64>,
+    /// See [`Retention`] for this field and the next one.
+    now_millis: u64,
+    interval_max_millis: u64,
 }
 
 impl PruneParams {
     pub(crate) fn new(to: Location, retention: Retention) -> PruneParams {
-        let (now_millis, interval_max_millis) = (Some(retention.now), Some(retention.interval_max));
-        PruneParams { to, cutoff_millis: retention.cutoff(), now_millis, interval_max_millis }
+        PruneParams {
+            to,
+            cutoff_millis: retention.cutoff(),
+            now_millis: retention.now,
+            interval_max_millis: retention.interval_max,
+        }
     }
 
     fn retention(&self) -> Retention {
-        let (now, interval_max) = (self.now_millis.unwrap_or_else(unix_millis), self.interval_max_millis);
-        Retention { now, keep: now.saturating_sub(self.cutoff_millis), interval_max: interval_max.unwrap_or(u64::MAX) }
+        let keep = self.now_millis.saturating_sub(self.cutoff_millis);
+        Retention { now: self.now_millis, keep, interval_max: self.interval_max_millis }
     }
 }
 

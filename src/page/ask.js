@@ -34,8 +34,7 @@ const unansweredOf = new Map();
 /** Names each member that is missing from any report once, with one sentence for each reason. */
 function showUnanswered(name, unanswered) {
   unansweredOf.set(name, unanswered);
-  // Nodes up to 0.3.0 name the request by a number.
-  const whyOf = new Map([...unansweredOf.values()].flat().map(({ node, why }) => [node, why.replace(/ \(kind \d+\)|\.$/g, "")]));
+  const whyOf = new Map([...unansweredOf.values()].flat().map(({ node, why }) => [node, why.replace(/\.$/, "")]));
   const nodesOf = (reason) => [...whyOf.keys()].filter((node) => whyOf.get(node) === reason).sort();
   const sentences = [...new Set(whyOf.values())].map((reason) => `The reports are incomplete without ${nodesOf(reason).join(", ")}: ${reason}.`);
   sayWithCode(part("incomplete"), legible(sentences.join(" ")));

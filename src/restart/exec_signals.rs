@@ -4,8 +4,7 @@
 //!
 //! - SIGHUP is ignored. Every version installs its handler nonetheless, and [`crate::boot`] does so before it reads the
 //!   settings, so no reload is missed.
-//! - SIGTERM and SIGINT are blocked, and stay pending for the new program. Version 0.5.0 would never unblock them, so
-//!   they keep their default action in a downgrade.
+//! - SIGTERM and SIGINT are blocked, and stay pending for the new program.
 
 #![expect(unsafe_code, reason = "the standard library and rustix have no safe signal masks")]
 
@@ -42,11 +41,9 @@ impl StopSignalGuard {
 
     /// Prepares the calling thread for `exec`, after the shards have stopped. Returns false if a signal has asked the
     /// node to stop. A later one reaches the new program, or another thread, which then exits.
-    pub(super) fn prepare_exec(&self, program_unblocks: bool) -> bool {
+    pub(super) fn prepare_exec(&self) -> bool {
         self.is_executing.store(true, Ordering::SeqCst);
-        if program_unblocks {
-            change_mask(libc::SIG_BLOCK);
-        }
+        change_mask(libc::SIG_BLOCK);
         // SAFETY: no handler is installed, and `signal_hook` does not rely on its own staying in place.
         unsafe { libc::signal(SIGHUP, libc::SIG_IGN) };
         !self.has_arrived.load(Ordering::SeqCst)

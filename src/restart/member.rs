@@ -17,7 +17,6 @@ use serde_json::Value;
 
 use super::marks::RestartMarks;
 use super::plan::{CheckedMember, comparisons_of_move};
-use super::process_start::is_written_since_start;
 use super::program::InstalledProgram;
 use crate::calls::RestartCall;
 
@@ -39,11 +38,9 @@ impl Restarter {
         // Any reader of JSON keeps 32 bits exactly.
         let start_id = RandomState::new().hash_one(()) >> 32;
         let is_restarted = InstalledProgram::is_restarted();
-        // An orderly stop is not marked as clean if the node has delivered hints. Version 0.5.0 does not tell the next
-        // program of its restart, but it has opened the directory in this same process.
-        let has_survived = is_restarted || is_written_since_start(&data.join("identity"));
+        // An orderly stop is not marked as clean if the node has delivered hints, so a restart never counts as a crash.
         // The start reports a directory that cannot be read.
-        let is_after_crash = !has_survived && Identity::read(data).is_ok_and(|identity| !identity.is_clean);
+        let is_after_crash = !is_restarted && Identity::read(data).is_ok_and(|identity| !identity.is_clean);
         let marks = Mutex::new(RestartMarks::new(is_restarted));
         Restarter { program, start_id, started_at: Instant::now(), is_after_crash, stop, marks }
     }
@@ -78,8 +75,8 @@ impl Restarter {
             repairs_left: u64::from(sync.wounded_vnodes) + u64::from(sync.comparisons_left),
             is_backing_up,
             is_reserved: installation.is_some(),
-            troubles: Some(troubles.iter().map(|trouble| trouble.word().to_owned()).collect()),
-            advertised: Some(status.advertised.clone()),
+            troubles: troubles.iter().map(|trouble| trouble.word().to_owned()).collect(),
+            advertised: status.advertised.clone(),
             is_after_crash: self.is_after_crash,
             installation,
         }))
@@ -96,7 +93,7 @@ impl Restarter {
             running: WITH_COMMIT.to_owned(),
             installed: checked.version,
             program: self.program.path.display().to_string(),
-            installation: Some(checked.installation),
+            installation: checked.installation,
         };
         let marks = self.marks();
         Ok(CheckedMember { member, is_due: marks.is_due(checked.is_changed), is_unfinished: marks.is_unfinished })

@@ -29,6 +29,5 @@ pub(crate) mod member;
 mod model;
 mod next_start;
 pub(crate) mod plan;
-mod process_start;
 pub(crate) mod program;
 pub(crate) mod step;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use rondo_common::version::is_too_old;
 use rondo_shards::Node;
 use toml::Table;
 use xxhash_rust::xxh3::xxh3_64;
@@ -71,9 +72,7 @@ impl InstalledProgram {
             output_of(command().arg("--version"), until).map_err(|why| format!("cannot run {path}: {why}"))?;
         let version = version.lines().next().and_then(|line| line.strip_prefix("rondo "));
         let version = version.ok_or_else(|| format!("{path} is not rondo: install the program again"))?.to_owned();
-        let help = output_of(command().args(["cluster", "--help"]), until)
-            .map_err(|why| format!("cannot run {path}: {why}"))?;
-        if !help.lines().any(|line| line.trim_start().starts_with("restart ")) {
+        if is_too_old(&version) {
             return Err(format!("{path} is version {version}, which is too old for this command: downgrade by hand"));
         }
         let settings = output_of(command().args(&self.arguments).arg("--print-config"), until)
@@ -94,18 +93,11 @@ impl InstalledProgram {
     /// Replaces this process with the installed program. Returns only if that fails, or if a signal has asked the node
     /// to stop. The main thread must call it, because the program inherits the caller's cores and priority.
     pub(crate) fn execute(&self, signals: &StopSignalGuard) -> Result<(), String> {
-        if !signals.prepare_exec(self.unblocks_signals()) {
+        if !signals.prepare_exec() {
             return Ok(());
         }
         let error = Command::new(&self.path).arg0(&self.name).args(&self.arguments).env(RESTARTED, "1").exec();
         Err(format!("cannot restart as {}: {error}", self.path.display()))
-    }
-
-    /// The versions that unblock signals at their start are those whose restart has the flag `--watch`.
-    fn unblocks_signals(&self) -> bool {
-        let help =
-            output_of(Command::new(&self.path).args(["cluster", "restart", "--help"]), Instant::now() + CHECK_WITHIN);
-        help.is_ok_and(|help| help.contains("--watch"))
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) fn keyspace_settings(topology: &Topology) -> Vec<KeyspaceSettings> {
             quorum: quorum_word(quorum).to_owned(),
             ttl: ttl_word(*ttl),
             ttl_max: ttl_word(*ttl_max),
-            compression: Some(compression_word(topology.is_compressed(name)).to_owned()),
+            compression: compression_word(topology.is_compressed(name)).to_owned(),
             unknown: Map::new(),
         }
     };

@@ -39,14 +39,12 @@ pub struct Summary {
     /// The remedy for the worst problem; `None` if the cluster is healthy.
     #[serde(deserialize_with = "crate::admin_api::nullable")]
     pub remedy: Option<String>,
-    /// `None` unless keys move. Nodes up to 0.3.0 omit it.
+    /// `None` unless keys move.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moving: Option<MoveReport>,
     /// True if a move is all that is pending.
-    #[serde(default)]
     pub is_only_moving: bool,
-    /// The further problems, the worst first. Nodes up to 0.3.0 omit them.
-    #[serde(default)]
+    /// The further problems, the worst first.
     pub others: Vec<Problem>,
 }
 

@@ -152,7 +152,7 @@ impl ModelCluster {
     pub(super) fn check_all(&self) -> Option<Vec<CheckedMember>> {
         let check = |ModelMember { name, rack, process, .. }: &ModelMember| {
             let Process { start_id, build, marks, .. } = process.as_ref()?;
-            let ((running, installed, program), installation) = (Default::default(), Some(self.installed.number));
+            let ((running, installed, program), installation) = (Default::default(), self.installed.number);
             let member = PlannedMember {
                 name: name.clone(),
                 rack: rack.clone(),
@@ -232,8 +232,8 @@ impl ModelCluster {
             repairs_left,
             is_backing_up: false,
             is_reserved: marks.reservation(uptime).is_some(),
-            troubles: Some(trouble.into_iter().map(str::to_owned).collect()),
-            advertised: Some(member.name.clone()),
+            troubles: trouble.into_iter().map(str::to_owned).collect(),
+            advertised: member.name.clone(),
             is_after_crash: process.is_after_crash,
             installation: marks.reservation(uptime),
         })

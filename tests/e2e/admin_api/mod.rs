@@ -1,8 +1,8 @@
-//! Compares the answers of a real node's admin port with the OpenAPI file, and with those of the released versions.
+//! Compares the answers of a real node's admin port with the OpenAPI file, and with those of the last release.
 
 pub mod tour;
 
-use rondo_common::admin_api::spec::{RELEASES, fields_of, golden, schemas_of, type_of};
+use rondo_common::admin_api::spec::{fields_of, golden, schemas_of, type_of};
 use serde_json::Value;
 
 use crate::support::{TestCluster, http_get};
@@ -41,17 +41,15 @@ fn a_node_answers_as_documented_and_with_every_released_field() {
             assert!(field.is_present || !field.is_required, "{name} lacks {} ({})", field.pointer, field.name);
         }
     }
-    for commit in RELEASES {
-        for (name, released) in golden(commit) {
-            let today = answers.get(&name).unwrap_or_else(|| panic!("{name} has no answer"));
-            assert_eq!(breaches(&released, today, ""), [""; 0], "{name} of {commit}");
-        }
+    for (name, released) in golden() {
+        let today = answers.get(&name).unwrap_or_else(|| panic!("{name} has no answer"));
+        assert_eq!(breaches(&released, today, ""), [""; 0], "{name}");
     }
 }
 
 #[test]
 fn a_renamed_or_retyped_field_is_noticed() {
-    let released = &golden(RELEASES[0])["GET /admin/cluster"];
+    let released = &golden()["GET /admin/cluster"];
     for (old, new) in [(r#""steps_left""#, r#""steps""#), (r#""weight":1"#, r#""weight":1.0"#)] {
         let changed = serde_json::from_str(&released.to_string().replace(old, new)).expect("it is JSON");
         assert!(!breaches(released, &changed, "").is_empty(), "{new}");

@@ -12,7 +12,7 @@ use crate::support::{TestCluster, TestNode, eventually, http};
 
 const CLUSTER: &str = "/admin/cluster";
 
-/// The JSON answers by name (see [`super::spec`]). Routes that a released node lacks are left out.
+/// The JSON answers by name (see [`super::spec`]).
 pub struct Tour {
     admin: SocketAddr,
     answers: BTreeMap<String, Value>,
@@ -39,17 +39,17 @@ impl Tour {
         ] {
             tour.command(CLUSTER, &command);
         }
-        tour.post_if_known("/admin/log-levels", &json!({ "levels": "info" }));
-        tour.post_if_known("/admin/backup/schedule", &json!({ "do": "off" }));
-        tour.post_if_known("/admin/retime", &json!({}));
+        tour.command("/admin/log-levels", &json!({ "levels": "info" }));
+        tour.command("/admin/backup/schedule", &json!({ "do": "off" }));
+        tour.command("/admin/retime", &json!({}));
         let settings = STANDARD.encode(ClusterSettings::default().encode());
-        tour.post_if_known("/admin/restore", &json!({ "settings": settings }));
+        tour.command("/admin/restore", &json!({ "settings": settings }));
         tour.get_until("/overview", |overview| overview["history"]["reads"] != json!([]));
         tour.get_until("/status", |status| status["peers"][0]["said"].is_object());
         let others = "/ring /key?key=key /keys /values?key=key /hotkeys /admin/backup/schedule /admin/cluster \
                       /admin/damage /admin/log-levels /cluster/space /admin/retime";
         for target in others.split(' ') {
-            tour.get_if_known(target);
+            tour.get_until(target, |_| true);
         }
         tour
     }
@@ -66,9 +66,8 @@ impl Tour {
             json!({ "do": "renew_ca" }),
             json!({ "do": "remove", "name": "anonymous" }),
         ] {
-            if self.get_if_known("/admin/users") {
-                self.command("/admin/users", &command);
-            }
+            self.get_until("/admin/users", |_| true);
+            self.command("/admin/users", &command);
         }
         cluster.node(1).kill();
         self.command(CLUSTER, &json!({ "do": "recover", "lost": ["n1"], "force": true, "write_off": true }));
@@ -82,7 +81,7 @@ impl Tour {
             ("/admin/scrub", json!({ "share_percent": 100 })),
             ("/admin/repair", json!({})),
         ] {
-            self.post_if_known(path, &order);
+            self.command(path, &order);
             let have_ended = |jobs: &Vec<Value>| jobs.iter().all(|job| job["state"] != "running");
             self.get_until("/admin/jobs", |list| list["jobs"].as_array().is_some_and(have_ended));
         }
@@ -92,21 +91,6 @@ impl Tour {
     /// Repeats a command until the node accepts it, for example after it has noticed that a member is down.
     fn command(&mut self, path: &str, command: &Value) {
         assert!(eventually(|| self.post(path, command).is_some()), "{path} {command}: {:?}", self.last);
-    }
-
-    /// Like [`Self::command`], for a route or a field that a released node may lack.
-    fn post_if_known(&mut self, path: &str, body: &Value) {
-        assert!(eventually(|| self.post(path, body).is_some() || self.is_unknown()), "{path}: {:?}", self.last);
-    }
-
-    /// Repeats a GET until it succeeds. Returns false if the node lacks the route.
-    fn get_if_known(&mut self, target: &str) -> bool {
-        assert!(eventually(|| self.get(target).is_some() || self.is_unknown()), "{target}: {:?}", self.last);
-        !self.is_unknown()
-    }
-
-    fn is_unknown(&self) -> bool {
-        matches!(self.last, Some((400 | 404, _)))
     }
 
     fn get_until(&mut self, target: &str, is_ready: impl Fn(&Value) -> bool) {

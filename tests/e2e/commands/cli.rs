@@ -289,7 +289,7 @@ fn a_password_is_shown_once_and_a_closed_cluster_asks_for_it() {
     let created = create("shop");
     assert_exit(&created, &["user", "create", "shop"], DONE);
     let password = text(&created.stdout).trim_end().to_owned();
-    assert!(password.len() == 32 && text(&created.stderr).contains("no node can be downgraded"), "{created:?}");
+    assert!(password.len() == 32 && text(&created.stderr).contains("it is not shown again"), "{created:?}");
     let ca = check(&cluster, &["cluster", "ca"], DONE);
     assert!(ca.starts_with(b"-----BEGIN CERTIFICATE-----\n"), "{}", text(&ca));
     let both = text(&check(&cluster, &["cluster", "ca", "--renew"], DONE));

@@ -76,7 +76,7 @@ fn three_nodes_at_work_are_drawn_and_one_that_goes_is_shown_within_seconds() {
         browser.wait_for(&reads("event-rows", "n2 is out of reach"));
         browser.wait_for(&reads("incomplete", "incomplete without n2"));
         browser.wait_for("document.body.innerText.match(/incomplete without/gi).length === 1");
-        assert_eq!(browser.run(r"return document.body.innerText.match(/.*(`|\(kind \d).*/g)"), serde_json::json!(null));
+        assert_eq!(browser.run("return document.body.innerText.match(/.*`.*/g)"), serde_json::json!(null));
         cluster.node(2).launch();
         browser.wait_for("!document.querySelector('#racks .away')");
         browser.wait_for(&reads("sentence", HEALTHY));

@@ -1,16 +1,16 @@
-//! The admin commands across versions, and the golden files with the answers of the released nodes.
+//! The admin commands across versions, and the golden file with the answers of the last release.
 
 use std::path::Path;
 
-use rondo_common::admin_api::spec::{RELEASES, golden, golden_path};
+use rondo_common::admin_api::spec::{golden, golden_path};
 use serde_json::Value;
 
-use super::{released, run, said, unpack_program};
+use super::{LAST, released, run, said, unpack_program};
 use crate::admin_api::breaches;
 use crate::admin_api::tour::Tour;
 use crate::support::{TestCluster, eventually};
 
-/// The commands that every release has, and that leave the members as they are.
+/// Commands that leave the members as they are.
 const COMMANDS: [&str; 12] = [
     "status",
     "cluster status",
@@ -38,39 +38,32 @@ fn run_commands(program: &Path, cluster: &TestCluster) {
     assert!(said(program, &["backup", "create", "--to", &backups, "--admin", &admin]).contains(" records, "));
 }
 
-/// With `RONDO_GOLDEN=write`, this test writes the golden file of a release that has none yet.
+/// With `RONDO_GOLDEN=write`, this test writes the golden file if it is missing.
 #[test]
 #[ignore = "second tier: needs the released programs"]
-fn released_nodes_serve_the_commands_and_answer_as_their_golden_files() {
-    for commit in RELEASES {
-        let Some(folder) = released(commit) else { return };
-        let mut cluster = TestCluster::lay_out(3, 1);
-        let old = unpack_program(&folder, cluster.directory.path());
-        for node in 0..3 {
-            cluster.node(node).program.clone_from(&old);
-            cluster.node(node).unset("--redis-listen");
-        }
-        let tour = Tour::start(&mut cluster);
-        run_commands(Path::new(env!("CARGO_BIN_EXE_rondo")), &cluster);
-        let answers = tour.finish(&mut cluster);
-        if std::env::var("RONDO_GOLDEN").is_ok_and(|mode| mode == "write") && !golden_path(commit).exists() {
-            let line = |(name, answer): (&String, &Value)| format!("\"{name}\": {answer}");
-            let text = answers.iter().map(line).collect::<Vec<_>>().join(",\n");
-            let text = text.replace(&cluster.directory.path().display().to_string(), "/srv");
-            std::fs::write(golden_path(commit), format!("{{\n{text}\n}}\n")).expect("written");
-        }
-        for (name, recorded) in golden(commit) {
-            assert_eq!(breaches(&recorded, &answers[&name], ""), [""; 0], "{name} of {commit}");
-        }
+fn released_nodes_serve_the_commands_and_answer_as_their_golden_file() {
+    let Some(folder) = released(LAST) else { return };
+    let mut cluster = TestCluster::lay_out(3, 1);
+    let old = unpack_program(&folder, cluster.directory.path());
+    (0..3).for_each(|node| cluster.node(node).program.clone_from(&old));
+    let tour = Tour::start(&mut cluster);
+    run_commands(Path::new(env!("CARGO_BIN_EXE_rondo")), &cluster);
+    let answers = tour.finish(&mut cluster);
+    if std::env::var("RONDO_GOLDEN").is_ok_and(|mode| mode == "write") && !golden_path().exists() {
+        let line = |(name, answer): (&String, &Value)| format!("\"{name}\": {answer}");
+        let text = answers.iter().map(line).collect::<Vec<_>>().join(",\n");
+        let text = text.replace(&cluster.directory.path().display().to_string(), "/srv");
+        std::fs::write(golden_path(), format!("{{\n{text}\n}}\n")).expect("written");
+    }
+    for (name, recorded) in golden() {
+        assert_eq!(breaches(&recorded, &answers[&name], ""), [""; 0], "{name}");
     }
 }
 
 #[test]
 #[ignore = "second tier: needs the released programs"]
 fn released_commands_work_against_this_version() {
-    let Some(folders) = RELEASES.into_iter().map(released).collect::<Option<Vec<_>>>() else { return };
+    let Some(folder) = released(LAST) else { return };
     let cluster = TestCluster::start(3, 1);
-    for folder in folders {
-        run_commands(&unpack_program(&folder, cluster.directory.path()), &cluster);
-    }
+    run_commands(&unpack_program(&folder, cluster.directory.path()), &cluster);
 }

@@ -24,6 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rondo_client::Login;
 use rondo_client::blocking::Client;
+use rondo_common::admin_api::spec::LAST_RELEASE;
 
 use crate::support::account::{Account, Load, patient};
 use crate::support::{TestCluster, eventually, skip};
@@ -38,7 +39,7 @@ const FIFTH: &str = "ed1d7901";
 pub const SIXTH: &str = "75cc1762";
 const SEVENTH: &str = "36835af1";
 /// The release whose programs work with those of this version.
-pub const LAST: &str = SEVENTH;
+pub const LAST: &str = LAST_RELEASE;
 /// The ports that their data was made with. Members whose directories *and* addresses have all changed need `rondo
 /// cluster recover`.
 const BASE_PORT: u16 = 9400;

@@ -33,7 +33,7 @@ impl StopSignalGuard {
 fn model() {
     let guard = Arc::new(StopSignalGuard { has_arrived: Arc::default(), is_executing: Arc::default() });
     let handler = spawn(&guard, |guard| guard.on_signal());
-    let executes = guard.prepare_exec(true);
+    let executes = guard.prepare_exec();
     assert!(handler.join() || !executes, "the signal is lost");
 }
 

@@ -123,7 +123,7 @@ fn create(arguments: &CreateArguments) -> Outcome {
 fn print_backup(out: &mut dyn Write, result: &BackupResult) -> io::Result<()> {
     let kind = match &result.parent {
         None => "full".to_owned(),
-        Some(parent) if result.resumes == Some(true) => format!("resumes the interrupted {parent}"),
+        Some(parent) if result.resumes => format!("resumes the interrupted {parent}"),
         Some(parent) => format!("incremental, based on {parent}"),
     };
     writeln!(out, "{}: {} records, {}, {kind}", result.backup, result.records, HumanBytes(result.bytes))?;

@@ -43,7 +43,6 @@ pub(super) fn print(out: &mut dyn Write, report: &AdviceReport) -> io::Result<()
     writeln!(out, "{table}")
 }
 
-/// A node before 0.3.0 reports no trends.
 fn print_trends(out: &mut dyn Write, report: &AdviceReport) -> io::Result<()> {
     let time = |seconds| HumanDuration(Duration::from_secs(seconds)).to_string();
     let Some(observed) = report.trends.iter().map(|trend| trend.observed_seconds).min() else { return Ok(()) };

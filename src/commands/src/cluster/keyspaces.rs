@@ -68,19 +68,17 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
     match command {
         KeyspaceCommand::List(target) => list(&target),
         KeyspaceCommand::Create(NodeParams { params, target }) => {
-            check_knows_compression(&params, &target)?;
             let (name, refused) = (params.name.clone(), refused_to_redis_clients(&params));
             target.send_command(&CREATE_KEYSPACE, params, |out, answer| {
                 writeln!(out, "keyspace {name} created (epoch {})", answer.epoch)?;
-                answer.policy.iter().try_for_each(|policy| print_policy(out, policy))?;
+                print_policy(out, &answer.policy)?;
                 refused.iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
                 print_users(out, "These users already have permissions for it", &answer.users)?;
-                print_can_lose(out, answer.can_lose.as_ref())
+                print_can_lose(out, &answer.can_lose)
             })
         }
         KeyspaceCommand::Alter { arguments: NodeParams { params, target }, even_if_full } => {
             let params = KeyspaceParams { even_if_full, ..params };
-            check_knows_compression(&params, &target)?;
             let (name, replicas) = (params.name.clone(), params.replicas);
             target.send_command(&ALTER_KEYSPACE, params, |out, answer| {
                 writeln!(out, "{name} has changed (epoch {})", or_unknown(answer.epoch))?;
@@ -88,14 +86,14 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
                     print_replicas(out, answer, replicas)?;
                 }
                 print_needs(out, answer)?;
-                print_can_lose(out, answer.can_lose.as_ref())
+                answer.can_lose.iter().try_for_each(|can_lose| print_can_lose(out, can_lose))
             })
         }
         KeyspaceCommand::Drop { name, yes: true, target } => {
             target.send_command(&DROP_KEYSPACE, name.clone(), |out, answer| {
                 writeln!(out, "{name} is dropped (epoch {})", answer.epoch)?;
                 print_users(out, "These users have lost their permissions for it", &answer.users)?;
-                print_can_lose(out, answer.can_lose.as_ref())
+                print_can_lose(out, &answer.can_lose)
             })
         }
         KeyspaceCommand::Drop { name, yes: false, target } => {
@@ -110,16 +108,6 @@ pub(crate) fn keyspace(command: KeyspaceCommand) -> Outcome {
             })
         }
     }
-}
-
-/// Fails if the command sets the compression, and the node is too old for that. Such a node would ignore the setting.
-fn check_knows_compression(params: &KeyspaceParams, target: &AdminTarget) -> Result<(), Failure> {
-    let is_unknown = |keyspace: &KeyspaceSettings| keyspace.compression.is_none();
-    if params.compression.is_some() && target.call(&CLUSTER, ())?.value.keyspaces.iter().any(is_unknown) {
-        let what = "nothing was changed: the node runs a version without compression; upgrade all members first";
-        return Err(Failure::new(Exit::Failed, what));
-    }
-    Ok(())
 }
 
 /// Returns a warning if Redis clients cannot fully use the new keyspace. That happens if its name maps to a Redis
@@ -137,7 +125,7 @@ fn refused_to_redis_clients(params: &KeyspaceParams) -> Option<String> {
     ))
 }
 
-/// A keyspace with its size, unless the node is too old to report sizes.
+/// A keyspace with its size, unless it is so new that the node has none yet.
 type SizedKeyspace<'a> = (&'a KeyspaceSettings, Option<&'a KeyspaceSize>);
 
 fn list(target: &AdminTarget) -> Outcome {
@@ -158,7 +146,7 @@ fn list(target: &AdminTarget) -> Outcome {
             away => writeln!(out, "All members must delete them, and these are not responding: {}.", away.join(", ")),
         }
     })?;
-    let lacking = keyspaces.iter().filter_map(|(_, size)| size.filter(|size| size.lacks_keys == Some(true)));
+    let lacking = keyspaces.iter().filter_map(|(_, size)| size.filter(|size| size.lacks_keys));
     let lacking: Vec<&str> = lacking.map(|size| size.name.as_str()).collect();
     if lacking.is_empty() {
         return Ok(Exit::Done);
@@ -176,7 +164,7 @@ fn keyspace_json((settings, size): SizedKeyspace<'_>) -> Value {
     keyspace["keys"] = size.and_then(|size| size.keys).into();
     keyspace["bytes"] = size.and_then(|size| size.bytes).into();
     keyspace["is_estimate"] = size.map(|size| size.is_estimate).into();
-    keyspace["lacks_keys"] = size.and_then(|size| size.lacks_keys).into();
+    keyspace["lacks_keys"] = size.map(|size| size.lacks_keys).into();
     keyspace["compression_ratio"] = size.and_then(|size| size.compression_ratio).into();
     keyspace
 }
@@ -201,9 +189,9 @@ fn keyspace_table(keyspaces: &[SizedKeyspace<'_>]) -> Table {
 
 /// The setting, and the ratio if there is compressed data: `zstd, 3.1 x`.
 fn compression_cell((settings, size): SizedKeyspace<'_>) -> String {
-    let setting = settings.compression.as_deref().unwrap_or("off");
+    let setting = &settings.compression;
     let ratio = size.and_then(|size| size.compression_ratio);
-    ratio.map_or_else(|| setting.to_owned(), |ratio| format!("{setting}, {ratio:.1} x"))
+    ratio.map_or_else(|| setting.clone(), |ratio| format!("{setting}, {ratio:.1} x"))
 }
 
 /// Prints what the keyspace's conflict policy means, because it cannot be changed later.

@@ -176,7 +176,7 @@ fn rebalance(
 /// Prints the message `done` for a command that is applied immediately, without a preview.
 fn print_change(out: &mut dyn Write, done: &str, change: &CommittedChange) -> io::Result<()> {
     writeln!(out, "{done} (epoch {})", change.epoch)?;
-    print_can_lose(out, change.can_lose.as_ref())
+    print_can_lose(out, &change.can_lose)
 }
 
 fn print_abort(out: &mut dyn Write, aborted: &AbortedMove) -> io::Result<()> {
@@ -186,13 +186,15 @@ fn print_abort(out: &mut dyn Write, aborted: &AbortedMove) -> io::Result<()> {
         aborted.epoch
     )?;
     aborted.left_behind.iter().try_for_each(|line| writeln!(out, "{line}"))?;
-    print_can_lose(out, aborted.can_lose.as_ref())?;
+    print_can_lose(out, &aborted.can_lose)?;
     writeln!(out, "Give the aborted command again to continue, or `rondo cluster add` to distribute the keys evenly.")
 }
 
-/// Prints how many nodes the cluster can lose once an admin command has taken effect, if the node has reported it.
-pub(super) fn print_can_lose(out: &mut dyn Write, can_lose: Option<&FaultTolerance>) -> io::Result<()> {
-    let Some(FaultTolerance { refused, text, .. }) = can_lose else { return Ok(()) };
+/// Prints how many nodes the cluster can lose once an admin command has taken effect.
+pub(super) fn print_can_lose(
+    out: &mut dyn Write,
+    FaultTolerance { refused, text, .. }: &FaultTolerance,
+) -> io::Result<()> {
     refused.iter().try_for_each(|refused| writeln!(out, "{refused}"))?;
     writeln!(out, "Afterwards: {text}")
 }
@@ -297,8 +299,7 @@ fn print(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
     if let Some(vnodes) = plan.split_to_vnodes {
         writeln!(
             out,
-            "The ring is first split into {vnodes} virtual nodes, to load the shards evenly. That moves no key, but no \
-             member can run version 0.3.0 or an earlier one afterwards."
+            "The ring is first split into {vnodes} virtual nodes, to load the shards evenly. That moves no key."
         )?;
     }
     let rate = if plan.is_rate_measured { "at the measured rate" } else { "at the usual rate" };
@@ -312,12 +313,12 @@ fn print(out: &mut dyn Write, plan: &MovePlan) -> io::Result<()> {
         steps => format!("{steps} steps"),
     };
     let copies = match (plan.copies, plan.copies_then) {
-        (Some(now), Some(then)) if then < now => format!("Each key has up to {now} copies now, and {then} afterwards."),
+        (now, then) if then < now => format!("Each key has up to {now} copies now, and {then} afterwards."),
         _ => "No key loses a copy during the move.".to_owned(),
     };
     writeln!(out, "{bytes} in {steps}, which takes about {time} {rate}. {copies}")?;
     print_needs(out, plan)?;
-    print_can_lose(out, plan.can_lose.as_ref())?;
+    plan.can_lose.iter().try_for_each(|can_lose| print_can_lose(out, can_lose))?;
     for rack in &plan.uneven_racks {
         writeln!(
             out,

@@ -9,8 +9,7 @@ use indicatif::ProgressBar;
 use rondo_client::Login;
 use rondo_common::admin_api::json_of;
 use rondo_common::admin_api::restart::{
-    END_RESTART, PLAN_RESTART, RESTART_STEP, RestartParams, RestartPlan, RestartState, RestartStep, TOO_OLD,
-    begin_with_one,
+    END_RESTART, PLAN_RESTART, RESTART_STATE, RESTART_STEP, RestartParams, RestartPlan, RestartState, RestartStep,
 };
 use rondo_common::exit::{Exit, Failure, Outcome};
 use rondo_common::rollout::{CLIENTS_FAIL, Rollout, RolloutAction, RolloutNews, RolloutOptions};
@@ -38,7 +37,7 @@ Exits with 3 if it cannot begin, and with 6 if it stops on the way. The same com
 pub(crate) struct RestartArguments {
     #[command(flatten)]
     params: RestartParams,
-    // A restarting node recognises a program that unblocks signals by this flag in the help.
+    // A node of 0.6.0 recognises a program that unblocks signals by this flag in the help.
     /// Watch the first node for this long before the others follow
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = rondo_command_line::parse_duration)]
     watch: Duration,
@@ -59,7 +58,7 @@ pub(crate) struct RestartArguments {
 pub(super) fn restart(arguments: &RestartArguments) -> Outcome {
     let (admin, login) = (arguments.target.admin.find()?, http_client::login()?);
     let (mut plan, state) = fetch_plan(&admin, arguments)?;
-    let addresses = state.members.iter().filter_map(|member| Some((member.name.clone(), member.advertised.clone()?)));
+    let addresses = state.members.iter().map(|member| (member.name.clone(), member.advertised.clone()));
     let probes = observe::probe(&addresses.collect::<Vec<_>>(), &login);
     let options = RolloutOptions {
         watch: arguments.watch,
@@ -95,30 +94,21 @@ fn fetch_plan(
     let RestartArguments { mut params, ref only, .. } = *arguments;
     if !only.is_empty() {
         // A wrong name must be found before the members are made due.
-        check_names(only, &ask_plan(admin, RestartParams { from_start: true, ..RestartParams::default() })?.value)?;
+        let all = call(admin, &PLAN_RESTART, RestartParams { from_start: true, ..RestartParams::default() })?;
+        check_names(only, &all.value)?;
         (params.from_start, params.one_by_one) = (true, true);
     }
-    let (mut plan, state) = (ask_plan(admin, params)?, observe::poll(admin)?);
-    let steps = &mut plan.value.steps;
+    let mut plan = call(admin, &PLAN_RESTART, params)?;
+    let state = call(admin, &RESTART_STATE, ())?.value;
     if !only.is_empty() {
+        let steps = &mut plan.value.steps;
         steps.retain(|step| step.iter().all(|member| only.contains(&member.name)));
         // A member with a trouble would block the steps of the others.
         steps.sort_by_key(|step| {
             step.iter().all(|member| state.member(&member.name).is_some_and(|it| it.obstacle.is_none()))
         });
     }
-    // Version 0.5.0 may plan a whole rack first.
-    begin_with_one(steps);
     Ok((plan, state))
-}
-
-fn ask_plan(admin: &AdminAddress, params: RestartParams) -> Result<Answered<RestartPlan>, Failure> {
-    let reply = send(admin, &PLAN_RESTART, params)?;
-    if reply.http.status == 404 && reply.http.body.starts_with("rondo\n") {
-        let what = format!("{admin}: {TOO_OLD}. An upgraded node names all such members");
-        return Err(Failure::new(Exit::Refused, what));
-    }
-    reply.answer()
 }
 
 fn check_names(names: &[String], plan: &RestartPlan) -> Result<(), Failure> {
@@ -141,7 +131,7 @@ fn roll_out(
     let began = Instant::now();
     let mut step_began = None;
     loop {
-        let state = observe::poll(admin);
+        let state = call(admin, &RESTART_STATE, ()).map(|answer| answer.value);
         let action = rollout.on_poll(began.elapsed(), state.as_ref().map_err(|failure| failure.message.as_str()));
         for news in rollout.take_news() {
             let line = match news {
@@ -179,13 +169,9 @@ fn roll_out(
 
 /// Returns why the step is delayed, if it is. The error is a refusal that waiting cannot end.
 fn request_step(admin: &AdminAddress, step: RestartStep) -> Result<Option<String>, String> {
-    let excuses = !step.excused.is_empty();
     match send(admin, &RESTART_STEP, step) {
         Err(failure) => Ok(Some(failure.message)),
         Ok(reply) if matches!(reply.http.status, 503 | 504) => Ok(Some(reply.http.body.trim().to_owned())),
-        Ok(reply) if reply.http.status == 400 && excuses => Err(format!(
-            "{admin} runs 0.5.0, which restarts no member with a trouble: ask a newer member, or restart by hand"
-        )),
         Ok(reply) => reply.answer().map(|_| None).map_err(|failure| failure.message),
     }
 }

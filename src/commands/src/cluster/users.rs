@@ -182,9 +182,6 @@ fn create(arguments: &UserArguments) -> Outcome {
             "this is the password of {name}; it is not shown again{}",
             if arguments.has_rights() { "" } else { &hint }
         ));
-        if created.value.is_first == Some(true) {
-            eprint_line("this is the first user: from now on no node can be downgraded to a version without users");
-        }
     }
     Ok(Exit::Done)
 }

@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 
 use rondo_common::admin_api::{HttpRequest, Route, decode};
 use rondo_common::exit::{Exit, Failure, Outcome};
+use rondo_common::version::UPGRADE_STEP;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -48,11 +49,14 @@ pub(crate) fn send<'a, Q, A>(
         HttpRequest::Post { target, body } => (http_client::post(admin, &target, &body, route.within)?, true),
     };
     // A node without the route returns its generic 404 page. Any other 404 names what was not found.
-    if let Some(feature) = route.feature.filter(|_| http.status == 404 && http.body.starts_with("rondo\n")) {
-        let what = format!("{admin} runs a version that does not support {feature}: upgrade all nodes first");
-        return Err(Failure::new(Exit::Refused, what));
+    if http.status == 404 && http.body.starts_with("rondo\n") {
+        return Err(Failure::new(Exit::Refused, with_upgrade_step(&format!("{admin} does not know {}", route.path))));
     }
     Ok(Reply { http, admin, path: route.path, is_post, answer: PhantomData })
+}
+
+fn with_upgrade_step(what: &str) -> String {
+    format!("{what}\n  if the node's version is older than 0.6.0, {UPGRADE_STEP}")
 }
 
 impl<A> Reply<'_, A> {
@@ -65,6 +69,9 @@ impl<A> Reply<'_, A> {
             (false, 200) | (true, 200 | 202) => self.body_as(),
             (_, UNAUTHORIZED) => Err(http_client::refused(admin, &self.http)),
             (false, _) => Err(Failure::new(Exit::Refused, format!("{admin} answers {status}: {said}"))),
+            (true, 400) if said.contains("unknown field") || said.contains("unknown variant") => {
+                Err(Failure::new(Exit::Refused, with_upgrade_step(said)))
+            }
             (true, 400) => Err(Failure::new(Exit::BadInput, said)),
             (true, 504) => Err(Failure::new(Exit::Unknown, said)),
             (true, _) => Err(Failure::new(Exit::Refused, said)),
@@ -81,8 +88,11 @@ impl<A> Reply<'_, A> {
         let method = if self.is_post { "POST" } else { "GET" };
         let what = format!("the answer of {} to {method} {} is invalid: {why}", self.admin, self.path);
         match self.is_post && self.http.status < 300 {
-            true => Failure::new(Exit::Unknown, format!("{what}; check whether the command took effect")),
-            false => Failure::new(Exit::Refused, what),
+            true => Failure::new(
+                Exit::Unknown,
+                with_upgrade_step(&format!("{what}; check whether the command took effect")),
+            ),
+            false => Failure::new(Exit::Refused, with_upgrade_step(&what)),
         }
     }
 }
@@ -119,6 +129,7 @@ mod tests {
         let Failure { exit, message } = answer(&CLUSTER, false, &cluster).expect_err("a field is missing");
         let expected = "the answer of n1.sock to GET /admin/cluster is invalid: missing field `steps_left`";
         assert!(exit == Exit::Refused && message.starts_with(expected), "{message}");
+        assert!(message.ends_with(UPGRADE_STEP), "{message}");
 
         cluster["steps_left"] = steps;
         cluster["members"][1]["weight"] = "1".into();

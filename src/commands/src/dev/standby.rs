@@ -34,8 +34,7 @@ pub(super) fn link(
     if site.term == 0 && site.links.is_empty() {
         let addresses = first.addresses().split(',').map(str::to_owned).collect();
         call(&admin, &FOLLOW, FollowParams { addresses, ..FollowParams::default() })?;
-        let problem =
-            |status: NodeReport| status.site.filter(|site| !site.is_well).map(|site| site.sentences.join(" "));
+        let problem = |status: NodeReport| (!status.site.is_well).then(|| status.site.sentences.join(" "));
         if !wait_until_well(children, stop, problem)? {
             return Ok(None);
         }

@@ -165,20 +165,12 @@ impl Pages {
 /// Gives each of `values` the expiry time of one entry of `listed` with the same bytes. `values` all have the earliest
 /// expiry time on entry.
 fn assign_expiry_times(values: &mut [ExpiringValue], listed: &[ListedValue]) {
-    let (mut listed, earliest) = (listed.iter().collect::<Vec<_>>(), values.first().and_then(|value| value.expires_at));
-    let mut last_equal = None;
-    for index in 0..values.len() {
-        let digest = value_digest(&values[index].bytes);
+    let mut listed: Vec<_> = listed.iter().collect();
+    for value in values {
+        let digest = value_digest(&value.bytes);
         if let Some(found) = listed.iter().position(|known| known.digest == digest) {
-            values[index].expires_at = listed.remove(found).expires_at;
+            value.expires_at = listed.remove(found).expires_at;
         }
-        if values[..index].contains(&values[index]) {
-            last_equal = Some(index);
-        }
-    }
-    // A node of version 0.2.0 lists equal values with the latest of their times.
-    if let Some(index) = last_equal.filter(|_| values.iter().all(|value| value.expires_at != earliest)) {
-        values[index].expires_at = earliest;
     }
 }
 
@@ -204,6 +196,5 @@ mod tests {
         };
         assert_eq!(assigned([Some(9), Some(5)]), [Some(9), Some(5)]);
         assert_eq!(assigned([Some(5), Some(5)]), [Some(5), Some(5)]);
-        assert_eq!(assigned([None, None]), [None, Some(5)], "as a node of version 0.2.0 lists them");
     }
 }

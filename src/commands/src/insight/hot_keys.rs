@@ -48,7 +48,7 @@ pub(crate) struct HotKeysArguments {
 pub(crate) fn hot_keys(arguments: &HotKeysArguments) -> Outcome {
     let nodes = find_all(&arguments.admin, &arguments.addr)?;
     let asked = nodes.iter().flatten().next().filter(|_| arguments.admin.len() < 2);
-    // A node before 0.3.0 reports only on itself.
+    // If that node does not answer, each of the others reports on itself.
     let of_cluster =
         asked.and_then(|admin| send(admin, &CLUSTER_HOT_KEYS, ()).ok()).map(|reply| reply.answer()).transpose()?;
     let (mut keys, exit) = match of_cluster {

@@ -233,7 +233,7 @@ pub(crate) fn ping(target: &Target) -> Outcome {
 /// `anonymous` is true if the node lets clients in without a login.
 fn describe_node(out: &mut dyn Write, node: &NodeReport, anonymous: Option<bool>) -> std::io::Result<()> {
     print(out, &node.summary)?;
-    node.site.iter().flat_map(|site| &site.sentences).try_for_each(|sentence| writeln!(out, "{sentence}"))?;
+    node.site.sentences.iter().try_for_each(|sentence| writeln!(out, "{sentence}"))?;
     if anonymous == Some(true) && is_beyond_loopback(&node.listen) {
         writeln!(out, "{OPEN}")?;
     }

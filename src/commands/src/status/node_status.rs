@@ -13,7 +13,7 @@ use crate::output::table::{cells, or_unknown};
 
 /// Prints everything that follows the summary.
 pub(super) fn print_details(out: &mut dyn Write, node: &NodeReport) -> io::Result<()> {
-    node.backup.iter().flat_map(|backup| &backup.text).try_for_each(|line| writeln!(out, "{line}"))?;
+    node.backup.text.iter().try_for_each(|line| writeln!(out, "{line}"))?;
     node.warnings.iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))?;
     let (shards, peers) = (&node.shards, &node.peers);
     for table in [node_table(node), request_table(shards), space_table(shards), peer_table(peers), gossip_table(peers)]
@@ -40,13 +40,13 @@ pub(super) fn print_details(out: &mut dyn Write, node: &NodeReport) -> io::Resul
 pub(crate) fn print_sweeps(out: &mut dyn Write, sweeps: &Sweeps) -> io::Result<()> {
     for blocker in sweeps.waits_for.iter().filter(|blocker| SWEEP_WAITS_SECONDS <= blocker.seconds) {
         let time = HumanDuration(Duration::from_secs(blocker.seconds));
-        let cause = match blocker.cause.as_deref() {
-            Some("unreachable") => ", which is unreachable",
-            Some("repair") => ", which has not finished repair",
-            Some("move") => ", which receives keys; sweeps run between the steps of a move",
-            Some("move-paused") => ", which has no disk space for the move; expired values stay too",
-            Some("standby") => ", a standby that has not copied the last sweep",
-            Some(_) | None => "",
+        let cause = match blocker.cause.as_str() {
+            "unreachable" => ", which is unreachable",
+            "repair" => ", which has not finished repair",
+            "move" => ", which receives keys; sweeps run between the steps of a move",
+            "move-paused" => ", which has no disk space for the move; expired values stay too",
+            "standby" => ", a standby that has not copied the last sweep",
+            _ => "",
         };
         writeln!(out, "tombstones are not purged yet: waiting for {} for {time}{cause}", blocker.name)?;
     }
@@ -60,7 +60,7 @@ fn node_table(node: &NodeReport) -> Table {
             node.name,
             node.rack,
             node.version,
-            or_unknown(node.commit.as_ref()),
+            node.commit,
             node.phase,
             format!("{} s", node.uptime_seconds),
             node.incarnation,

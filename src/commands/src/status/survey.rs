@@ -12,9 +12,6 @@ use rondo_protocol::topology::{Availability, MoveProgress};
 use rondo_protocol::verdict::{MemberReport, Verdict};
 use rondo_protocol::wire::{ClockReport, TopologyNode};
 
-/// The version assumed for nodes that do not report theirs.
-const FIRST_VERSION: &str = "0.1.0";
-
 /// Each cluster member's response to a status query, in routing-table order.
 pub(super) struct Survey {
     routing: Arc<Routing>,
@@ -130,7 +127,7 @@ fn ask(login: &Login, entry: &Routing, node: &TopologyNode) -> Answer {
     match asked {
         Ok((own, time)) => Answer::Direct {
             time,
-            version: own.extras().map_or(FIRST_VERSION, |extras| &extras.program).to_owned(),
+            version: own.extras().map(|extras| extras.program.clone()).unwrap_or_default(),
             clock: own.extras().map(|extras| extras.clock),
             moving: own.extras().and_then(|extras| extras.moving),
             report: MemberReport::new(own.troubles(), own.sync(), own.nodes()),

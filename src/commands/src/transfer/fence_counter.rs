@@ -1,7 +1,7 @@
 //! Stores the counter of the fencing tokens of locks for a restore or an import, without setting it back.
 //!
-//! Clients of version 0.2.0 only add 1 to the counter. Its saved value is below the tokens that were drawn after it was
-//! saved, so it is raised to the cluster's time, which is above all of them.
+//! The saved value is below the tokens that were drawn after it was saved. So the counter is raised to the cluster's
+//! time, which is above all of them.
 
 use std::time::Duration;
 

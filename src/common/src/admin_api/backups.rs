@@ -73,8 +73,8 @@ pub struct RestoreParams {
     /// anonymous access if the backup has it disabled.
     #[serde(default)]
     pub is_last: bool,
-    /// Raises a replication factor even if the copies do not fit. Nodes up to 0.3.0 refuse the field.
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    /// Raises a replication factor even if the copies do not fit.
+    #[serde(default)]
     pub even_if_full: bool,
 }
 

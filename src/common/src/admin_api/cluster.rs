@@ -62,8 +62,8 @@ pub enum ClusterParams {
 pub struct RebalanceParams {
     #[serde(default)]
     pub weights: BTreeMap<String, u16>,
-    /// Executes the plan even if the keys do not fit on the disks. Not sent if false: 0.3.0 refuses the field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// Executes the plan even if the keys do not fit on the disks.
+    #[serde(default)]
     pub even_if_full: bool,
     /// Executes the plan instead of only returning it.
     #[serde(default)]
@@ -80,7 +80,7 @@ pub struct RackParams {
     pub rack: String,
     /// Start the change even if the keys do not fit on the disks; puts may then be refused
     #[arg(long)]
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub even_if_full: bool,
     /// Apply the change instead of only showing the plan
     #[arg(long = "yes")]
@@ -102,7 +102,7 @@ pub struct ReplaceParams {
     pub even_if_alive: bool,
     /// Start the change even if the keys do not fit on the disks; puts may then be refused
     #[arg(long)]
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub even_if_full: bool,
     /// Apply the change instead of only showing the plan
     #[arg(long = "yes")]
@@ -137,20 +137,18 @@ pub struct ClusterReport {
     pub epoch: u64,
     pub vnodes: usize,
     pub steps_left: usize,
-    /// `None` unless keys move. Nodes up to 0.3.0 omit it, and `bytes_left` too.
+    /// `None` unless keys move.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moving: Option<MoveReport>,
     /// The estimated bytes of the steps that are left.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes_left: Option<u64>,
-    /// Names the unreachable members without which the move cannot end, and the remedy. Nodes up to 0.4.0 omit it.
+    /// Names the unreachable members without which the move cannot end, and the remedy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
     pub members: Vec<ClusterMember>,
     pub sweeps: Sweeps,
     pub keyspaces: Vec<KeyspaceSettings>,
-    /// Since 0.2.0; earlier nodes do not count keys.
-    #[serde(default)]
     pub keyspace_sizes: Vec<KeyspaceSize>,
     pub dropped_keyspaces: Vec<String>,
 }
@@ -169,8 +167,6 @@ pub struct ClusterMember {
     pub kept_vnodes: usize,
     #[serde(deserialize_with = "nullable")]
     pub has_what_it_needs: Option<bool>,
-    /// Nodes up to 0.3.0 omit it.
-    #[serde(default)]
     pub waits_for_space: bool,
 }
 
@@ -183,17 +179,14 @@ pub struct FoundedCluster {
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub struct CommittedChange {
     pub epoch: u64,
-    /// Since the second release.
-    pub can_lose: Option<FaultTolerance>,
+    pub can_lose: FaultTolerance,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub struct AbortedMove {
     pub epoch: u64,
-    /// Since the second release.
-    pub can_lose: Option<FaultTolerance>,
-    /// A sentence for each part of the goal that was not reached. Nodes up to 0.4.0 omit it.
-    #[serde(default)]
+    pub can_lose: FaultTolerance,
+    /// A sentence for each part of the goal that was not reached.
     pub left_behind: Vec<String>,
 }
 
@@ -214,34 +207,29 @@ pub struct MovePlan {
     #[serde(deserialize_with = "nullable")]
     pub epoch: Option<u64>,
     pub steps: usize,
-    /// The steps that a move in progress had left. The plan replaces them, unless it has none. Nodes up to 0.4.0 omit it.
-    #[serde(default)]
+    /// The steps that a move in progress had left. The plan replaces them, unless it has none.
     pub steps_in_progress: usize,
     pub bytes: u64,
     pub seconds: u64,
-    /// False if `seconds` rests on the configured limit alone. Nodes up to 0.3.0 omit it.
-    #[serde(default)]
+    /// False if `seconds` rests on the configured limit alone.
     pub is_rate_measured: bool,
     /// The number of virtual nodes after the split with which the change begins, if it does.
+    #[serde(deserialize_with = "nullable")]
     pub split_to_vnodes: Option<usize>,
-    /// Since the second release.
-    pub copies: Option<u8>,
-    /// Since the second release.
-    pub copies_then: Option<u8>,
+    pub copies: u8,
+    pub copies_then: u8,
     pub moves: Vec<PlannedMove>,
     pub members: Vec<MemberShares>,
     pub uneven_racks: Vec<String>,
-    /// Says what it costs that the members differ in their numbers of shards, if they do. Nodes up to 0.5.0 omit it.
+    /// Says what it costs that the members differ in their numbers of shards, if they do.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unequal_shards: Option<String>,
-    /// Names the unreachable members without which the move cannot end, and the remedy. Nodes up to 0.4.0 omit it.
+    /// Names the unreachable members without which the move cannot end, and the remedy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waits_for: Option<String>,
-    /// Since the second release. A plan that changes nothing omits it.
+    /// A plan that changes nothing omits it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub can_lose: Option<FaultTolerance>,
-    /// Nodes up to 0.3.0 omit it.
-    #[serde(default)]
     pub space: Vec<PlannedSpace>,
 }
 
@@ -282,8 +270,10 @@ pub struct MemberShares {
     pub kept_vnodes_wanted: Option<usize>,
     pub owned_vnodes: usize,
     pub owned_vnodes_then: usize,
-    /// `None` if the member has not reported it. Nodes up to 0.3.0 omit both.
+    /// `None` if the member has not reported it.
+    #[serde(deserialize_with = "nullable")]
     pub stored_bytes: Option<u64>,
+    #[serde(deserialize_with = "nullable")]
     pub stored_bytes_then: Option<u64>,
 }
 
@@ -307,10 +297,7 @@ pub struct AdviceReport {
     pub core_share: f64,
     pub disk_share: f64,
     pub newcomer: NewNodeEstimate,
-    /// Since 0.3.0, like the next field.
-    #[serde(default)]
     pub trends: Vec<MemberTrend>,
-    #[serde(default)]
     pub unanswered: Vec<Unanswered>,
 }
 

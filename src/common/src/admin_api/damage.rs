@@ -11,8 +11,7 @@ use crate::text::{parse_base64, text_or_base64, whole_key_text};
 
 pub const DAMAGE: Route<(), DamageReport> = Route::get("/admin/damage");
 /// The request is the name of a keyspace.
-pub const DAMAGED_KEYS: Route<String, DamagedKeyList> =
-    Route::new("/admin/damage/keys", encode_keyspace).of_feature("the names of damaged keys");
+pub const DAMAGED_KEYS: Route<String, DamagedKeyList> = Route::new("/admin/damage/keys", encode_keyspace);
 pub const ACCEPT_LOSS: Route<AcceptParams, AcceptedLoss> = Route::post("/admin/damage/accept");
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -21,8 +20,8 @@ pub struct DamageReport {
     pub wounds: usize,
     pub healing: Vec<VNodeInRepair>,
     pub uncertain: Vec<UncertainRange>,
-    /// `None` if the node cannot read the names, or is too old for that.
-    #[serde(default)]
+    /// `None` if the node cannot read the names.
+    #[serde(deserialize_with = "nullable")]
     pub keys: Option<Vec<DamagedKey>>,
 }
 

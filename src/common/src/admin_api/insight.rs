@@ -8,18 +8,16 @@ use serde::{Deserialize, Serialize};
 use super::overview::LoadHistory;
 use super::{HttpRequest, Route, nullable};
 
-const FEATURE: &str = "reports on the whole cluster";
-
-pub const SLOW: Route<SlowQuery, SlowReport> = Route::new("/cluster/slow", SlowQuery::encode).of_feature(FEATURE);
+pub const SLOW: Route<SlowQuery, SlowReport> = Route::new("/cluster/slow", SlowQuery::encode);
 /// The request selects the connections of one user.
-pub const CLIENTS: Route<Option<String>, ClientsReport> = Route::new("/cluster/clients", of_user).of_feature(FEATURE);
-pub const CLOSE_CLIENT: Route<ConnectionId, ConnectionId> = Route::post("/cluster/clients/close").of_feature(FEATURE);
-pub const CLUSTER_HOT_KEYS: Route<(), ClusterHotKeys> = Route::get("/cluster/hotkeys").of_feature(FEATURE);
-pub const BIG_KEYS: Route<(), BigKeys> = Route::get("/cluster/bigkeys").of_feature(FEATURE);
-pub const FIND_BIG_KEYS: Route<(), BigKeys> = Route::new(BIG_KEYS.path, without_body).of_feature(FEATURE);
-pub const LOAD: Route<(), ClusterLoad> = Route::get("/cluster/load").of_feature(FEATURE);
-pub const COMMANDS: Route<(), CommandList> = Route::get("/cluster/commands").of_feature(FEATURE);
-pub const RELOAD: Route<(), ReloadReport> = Route::new("/cluster/reload", without_body).of_feature("reloading");
+pub const CLIENTS: Route<Option<String>, ClientsReport> = Route::new("/cluster/clients", of_user);
+pub const CLOSE_CLIENT: Route<ConnectionId, ConnectionId> = Route::post("/cluster/clients/close");
+pub const CLUSTER_HOT_KEYS: Route<(), ClusterHotKeys> = Route::get("/cluster/hotkeys");
+pub const BIG_KEYS: Route<(), BigKeys> = Route::get("/cluster/bigkeys");
+pub const FIND_BIG_KEYS: Route<(), BigKeys> = Route::new(BIG_KEYS.path, without_body);
+pub const LOAD: Route<(), ClusterLoad> = Route::get("/cluster/load");
+pub const COMMANDS: Route<(), CommandList> = Route::get("/cluster/commands");
+pub const RELOAD: Route<(), ReloadReport> = Route::new("/cluster/reload", without_body);
 
 /// The objectives for which the nodes can count late requests.
 pub const OBJECTIVE_MICROS: RangeInclusive<u64> = 20..=1_000_000;
@@ -37,27 +35,12 @@ pub struct Unanswered {
     pub why: String,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum UnansweredCause {
-    /// The member was not asked, because it is known to be down.
-    Unreachable,
-    /// The member has answered that it does not know the question.
-    EarlierVersion,
-    /// The member or one of its shards has not answered in time, or its answer was an error.
-    Failed,
-}
-
 impl Unanswered {
     pub const UNREACHABLE: &str = "it is unreachable";
 
-    /// Released members state the cause only in their text, so it is read from there, and only here.
-    pub fn cause(&self) -> UnansweredCause {
-        match self.why.as_str() {
-            Unanswered::UNREACHABLE => UnansweredCause::Unreachable,
-            // Each release ends its refusal of an unknown call with this advice.
-            why if why.contains("upgrade it") => UnansweredCause::EarlierVersion,
-            _ => UnansweredCause::Failed,
-        }
+    /// True if the member was not asked, because it is known to be down. Members state that only in the text.
+    pub fn is_unreachable(&self) -> bool {
+        self.why == Unanswered::UNREACHABLE
     }
 }
 
@@ -80,8 +63,6 @@ pub struct SlowReport {
     pub requests: u64,
     pub late: u64,
     pub cause: LikeliestCause,
-    /// Nodes up to 0.3.0 omit them.
-    #[serde(default)]
     pub other_causes: Vec<LikeliestCause>,
     pub slowest: Vec<SlowEntry>,
     pub unanswered: Vec<Unanswered>,
@@ -124,8 +105,6 @@ pub struct SlowEntry {
 pub struct ClientsReport {
     pub users: Vec<UserLoad>,
     pub connections: Vec<ConnectionLoad>,
-    /// Nodes up to 0.5.0 omit them.
-    #[serde(default)]
     pub unsupported: Vec<UnsupportedCalls>,
     pub unanswered: Vec<Unanswered>,
 }

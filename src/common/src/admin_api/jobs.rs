@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::damage::DamagedKey;
-use super::{HttpRequest, Route, json_of, nullable};
+use super::{HttpRequest, Route, nullable};
 use crate::backups::Location;
 use crate::backups::coverage::Coverage;
 
@@ -14,7 +14,7 @@ pub const JOBS: Route<(), JobList> = Route::get("/admin/jobs");
 pub const CANCEL_JOB: Route<u64, AcceptedJob> =
     Route::new("/admin/jobs/{id}/cancel", |path, id| HttpRequest::post(&path.replace("{id}", &id.to_string()), &()));
 /// The job ends with a [`BackupResult`], or with a [`ClusterBackupResult`] if the request sets `cluster`.
-pub const BACKUP: Route<BackupParams, AcceptedJob> = Route::new("/admin/backup", BackupParams::encode);
+pub const BACKUP: Route<BackupParams, AcceptedJob> = Route::post("/admin/backup");
 /// The job ends with a [`ScrubResult`].
 pub const SCRUB: Route<ScrubParams, AcceptedJob> = Route::post("/admin/scrub");
 /// The job ends with a [`RepairResult`].
@@ -34,9 +34,7 @@ pub struct BackupParams {
     /// Force a full backup.
     #[serde(default)]
     pub full: bool,
-    /// Make a full backup if the last full one is at least this many seconds old. Nodes that run rondo 0.1.0 reject
-    /// requests with this field.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// Make a full backup if the last full one is at least this many seconds old.
     pub full_after_seconds: Option<u64>,
     /// Back up all members of the cluster. If `to` is a directory, each member writes to that path on its own machine.
     #[serde(default)]
@@ -50,8 +48,8 @@ pub struct ScrubParams {
     /// The percentage of time that each shard's scrub thread may work, 1 to 100. The default is the same as for
     /// scheduled scrubs.
     pub share_percent: Option<u8>,
-    /// Answers with the scrub that runs, or continues an interrupted one. Versions up to 0.4.0 refuse the field.
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    /// Answers with the scrub that runs, or continues an interrupted one.
+    #[serde(default)]
     pub resume: bool,
 }
 
@@ -127,27 +125,21 @@ pub struct BackupResult {
     pub parent: Option<String>,
     #[serde(deserialize_with = "nullable")]
     pub full_because: Option<String>,
-    /// Since 0.2.0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub resumes: Option<bool>,
+    pub resumes: bool,
     pub path: String,
     pub records: u64,
     pub bytes: u64,
     pub losses: Vec<String>,
-    /// Since the second release.
+    #[serde(deserialize_with = "nullable")]
     pub common: Option<String>,
-    /// Since the second release.
+    #[serde(deserialize_with = "nullable")]
     pub epoch: Option<u64>,
-    /// Since 0.2.0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub good: Option<bool>,
-    /// The bytes read from the files of the node and of backups, without `verified_bytes`. Absent up to 0.4.0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub read_bytes: Option<u64>,
-    /// The bytes of earlier backups that were read to verify them. Absent up to 0.4.0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub verified_bytes: Option<u64>,
-    /// The share of the ring in which an increment has compared all keys with its parents. Absent up to 0.4.0.
+    pub good: bool,
+    /// The bytes read from the files of the node and of backups, without `verified_bytes`.
+    pub read_bytes: u64,
+    /// The bytes of earlier backups that were read to verify them.
+    pub verified_bytes: u64,
+    /// The share of the ring in which an increment has compared all keys with its parents.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub compared_share: Option<f64>,
     /// The fields of a later version, which the coordinator of a cluster backup passes on.
@@ -165,8 +157,7 @@ pub struct ClusterBackupResult {
     pub missing: BTreeMap<String, String>,
     #[serde(deserialize_with = "nullable")]
     pub whole: Option<bool>,
-    /// Since 0.2.0.
-    pub good: Option<bool>,
+    pub good: bool,
     pub coverage: Coverage,
 }
 
@@ -222,14 +213,5 @@ impl BackupParams {
     pub fn scheduled(to: Location, full_after_seconds: u64) -> BackupParams {
         let full_after_seconds = Some(full_after_seconds);
         BackupParams { to, keyspace: None, parent: None, full: false, full_after_seconds, cluster: true }
-    }
-
-    fn encode(path: &'static str, params: BackupParams) -> HttpRequest {
-        let mut body = json_of(&params);
-        // The first release rejects the field `cluster`, even if it is false.
-        if let Some(fields) = body.as_object_mut().filter(|_| !params.cluster) {
-            fields.remove("cluster");
-        }
-        HttpRequest::post(path, &body)
     }
 }

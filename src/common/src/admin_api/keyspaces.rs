@@ -42,7 +42,6 @@ pub struct KeyspaceParams {
     pub ttl_max: Option<String>,
     /// Compression of values on the disks: zstd or off; stored values follow in the background [default: off]
     #[arg(long, value_name = "KIND")]
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub compression: Option<String>,
     /// Raises the number of replicas even if the new copies do not fit on the disks. Only `alter` has the flag.
     #[arg(skip)]
@@ -53,22 +52,15 @@ pub struct KeyspaceParams {
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub struct CreatedKeyspace {
     pub epoch: u64,
-    /// Since the second release.
-    pub can_lose: Option<FaultTolerance>,
-    /// Since 0.2.0.
-    pub policy: Option<String>,
-    /// Since 0.2.0. The command names no users if an earlier node answers.
-    #[serde(default)]
+    pub can_lose: FaultTolerance,
+    pub policy: String,
     pub users: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub struct DroppedKeyspace {
     pub epoch: u64,
-    /// Since the second release.
-    pub can_lose: Option<FaultTolerance>,
-    /// Since 0.2.0. The command names no users if an earlier node answers.
-    #[serde(default)]
+    pub can_lose: FaultTolerance,
     pub users: Vec<String>,
 }
 
@@ -84,8 +76,7 @@ pub struct KeyspaceSettings {
     pub quorum: String,
     pub ttl: String,
     pub ttl_max: String,
-    /// Since 0.3.0.
-    pub compression: Option<String>,
+    pub compression: String,
     /// The settings of a later version, which `rondo keyspace list --json` passes on.
     #[serde(flatten)]
     pub unknown: Map<String, Value>,
@@ -99,8 +90,8 @@ pub struct KeyspaceSize {
     #[serde(deserialize_with = "nullable")]
     pub bytes: Option<u64>,
     pub is_estimate: bool,
-    /// Since 0.3.0.
-    pub lacks_keys: Option<bool>,
-    /// Since 0.3.0. Plain bytes for each stored byte on this node; `None` if it has no compressed data.
+    pub lacks_keys: bool,
+    /// Plain bytes for each stored byte on this node; `None` if it has no compressed data.
+    #[serde(deserialize_with = "nullable")]
     pub compression_ratio: Option<f64>,
 }

@@ -6,13 +6,12 @@
 //!
 //! | The field | Is declared as |
 //! |---|---|
-//! | is sent by every release | a plain type; an answer without it is an error |
-//! | is sent by every release, and may be `null` | `Option` with `deserialize_with = "nullable"` |
-//! | is missing in an earlier release | `Option` or `default`, with a comment that names the first release with it |
+//! | is always sent since 0.6.0 | a plain type; an answer without it is an error |
+//! | is always sent since 0.6.0, and may be `null` | `Option` with `deserialize_with = "nullable"` |
+//! | is omitted at times, or is newer than 0.6.0 | `Option` or `default` |
 //! | is unknown | nothing: it is ignored, and `--json` prints it |
 //!
-//! A word such as a state is a `String`, unless a command must understand it, because a later node may add words. The
-//! two releases that call themselves 0.1.0 are "the first release" and "the second release" here.
+//! A word such as a state is a `String`, unless a command must understand it, because a later node may add words.
 //!
 //! A new route needs a [`Route`], a line in `admin::routes` and in `admin::rights`, an operation in the OpenAPI file,
 //! and a line in `tests::checks`.

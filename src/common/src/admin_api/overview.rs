@@ -15,20 +15,15 @@ pub struct Overview {
     pub name: String,
     pub rack: String,
     pub version: String,
-    /// Since 0.2.0.
-    pub commit: Option<String>,
+    pub commit: String,
     pub uptime_seconds: u64,
     pub epoch: u64,
     pub ring_fingerprint: String,
     pub summary: Summary,
-    /// Since 0.2.0.
-    pub backup: Option<LastBackup>,
-    /// Since 0.4.0.
-    pub site: Option<SiteReport>,
+    pub backup: LastBackup,
+    pub site: SiteReport,
     pub members: Vec<MemberLoad>,
     pub cores: Vec<CoreUse>,
-    /// Since 0.2.0; earlier nodes do not count keys.
-    #[serde(default)]
     pub keyspaces: Vec<KeyspaceSize>,
     pub history: LoadHistory,
     pub healing: RepairProgress,

@@ -4,10 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Route, nullable};
 
-pub const QUOTAS: Route<(), QuotaList> = Route::get("/admin/quotas").of_feature("quotas");
-pub const LIMIT_USER: Route<UserQuotaParams, QuotaList> = Route::post("/admin/quotas/user").of_feature("quotas");
-pub const LIMIT_KEYSPACE: Route<KeyspaceQuotaParams, QuotaList> =
-    Route::post("/admin/quotas/keyspace").of_feature("quotas");
+pub const QUOTAS: Route<(), QuotaList> = Route::get("/admin/quotas");
+pub const LIMIT_USER: Route<UserQuotaParams, QuotaList> = Route::post("/admin/quotas/user");
+pub const LIMIT_KEYSPACE: Route<KeyspaceQuotaParams, QuotaList> = Route::post("/admin/quotas/keyspace");
 
 /// The users and keyspaces that have a quota.
 #[derive(Serialize, Deserialize, Clone, Debug)]

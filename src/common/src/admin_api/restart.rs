@@ -48,8 +48,7 @@ pub struct RestartPlan {
     pub restarted: Vec<String>,
     #[serde(deserialize_with = "nullable")]
     pub downtime: Option<String>,
-    /// True if the plan continues an unfinished restart. Version 0.5.0 omits it.
-    #[serde(default)]
+    /// True if the plan continues an unfinished restart.
     pub is_continued: bool,
 }
 
@@ -61,11 +60,10 @@ pub struct PlannedMember {
     pub running: String,
     pub installed: String,
     pub program: String,
-    /// A hash of the installed program, settings, keys and certificate. Version 0.5.0 omits it.
-    pub installation: Option<u64>,
+    /// A hash of the installed program, settings, keys and certificate.
+    pub installation: u64,
 }
 
-/// Version 0.5.0 refuses the last two fields, so they are sent only if they are not empty.
 #[derive(Serialize, Deserialize, Clone, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub struct RestartStep {
@@ -74,10 +72,10 @@ pub struct RestartStep {
     #[serde(default)]
     pub allow_downtime: bool,
     /// The `installation` that the plan has for each member. The step is refused if a member has another one.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default)]
     pub installations: BTreeMap<String, u64>,
     /// The members whose obstacles do not delay the step. Those outside the step count only with `allow_downtime`.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    #[serde(default)]
     pub excused: BTreeSet<String>,
 }
 
@@ -87,7 +85,6 @@ pub struct RestartState {
     pub unanswered: Vec<Unanswered>,
 }
 
-/// Version 0.5.0 omits the fields after `is_reserved`, also when it passes on the answer of a later version.
 #[derive(Serialize, Deserialize, Debug, Default)]
 pub struct RestartReadiness {
     pub name: String,
@@ -97,13 +94,13 @@ pub struct RestartReadiness {
     pub repairs_left: u64,
     pub is_backing_up: bool,
     pub is_reserved: bool,
-    pub troubles: Option<Vec<String>>,
+    pub troubles: Vec<String>,
     /// The address for clients.
-    pub advertised: Option<String>,
+    pub advertised: String,
     /// True if the member's previous process has crashed.
-    #[serde(default)]
     pub is_after_crash: bool,
     /// The `installation` that the member has checked for its reservation.
+    #[serde(deserialize_with = "nullable")]
     pub installation: Option<u64>,
 }
 
@@ -164,7 +161,3 @@ pub fn begin_with_one<T>(steps: &mut Vec<Vec<T>>) {
         steps.insert(0, vec![member]);
     }
 }
-
-/// The remedy for a member whose version has no rolling restart.
-pub const TOO_OLD: &str = "its version is too old for this command. Install the new program there and restart it \
-    by hand once, one node at a time, while `rondo status` says that all is well";

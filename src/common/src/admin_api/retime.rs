@@ -5,13 +5,10 @@ use serde::{Deserialize, Serialize};
 use super::insight::{ShownKey, Unanswered};
 use super::{HttpRequest, Route};
 
-const FEATURE: &str = "retiming of keys";
-
 /// The request is the number of the page of keys, from 0.
 pub const FUTURE_KEYS: Route<u64, FutureReport> =
-    Route::new("/admin/retime", |path, page| HttpRequest::Get { target: format!("{path}?page={page}") })
-        .of_feature(FEATURE);
-pub const RETIME: Route<RetimeParams, Retimed> = Route::post("/admin/retime").of_feature(FEATURE);
+    Route::new("/admin/retime", |path, page| HttpRequest::Get { target: format!("{path}?page={page}") });
+pub const RETIME: Route<RetimeParams, Retimed> = Route::post("/admin/retime");
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub struct FutureReport {

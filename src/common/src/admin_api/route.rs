@@ -16,8 +16,6 @@ use crate::limits::ADMIN_COMMAND_WITHIN;
 /// of the request then selects one.
 pub struct Route<Q, A> {
     pub path: &'static str,
-    /// The name of the feature, for the error message about a node that is too old to have this route.
-    pub feature: Option<&'static str>,
     /// How long a command waits for the answer to a POST.
     pub within: Duration,
     encode: fn(&'static str, Q) -> HttpRequest,
@@ -49,11 +47,7 @@ impl<Q: Serialize, A> Route<Q, A> {
 
 impl<Q, A> Route<Q, A> {
     pub(super) const fn new(path: &'static str, encode: fn(&'static str, Q) -> HttpRequest) -> Self {
-        Route { path, feature: None, within: ADMIN_COMMAND_WITHIN, encode, answer: PhantomData }
-    }
-
-    pub(super) const fn of_feature(self, feature: &'static str) -> Self {
-        Route { feature: Some(feature), ..self }
+        Route { path, within: ADMIN_COMMAND_WITHIN, encode, answer: PhantomData }
     }
 
     pub(super) const fn within(self, within: Duration) -> Self {

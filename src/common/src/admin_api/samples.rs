@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use super::decode;
-use super::spec::{RELEASES, SPEC, golden, resolved, schemas_of};
+use super::spec::{SPEC, golden, resolved, schemas_of};
 
 /// The method and path of each documented operation.
 pub fn documented_routes() -> BTreeSet<String> {
@@ -20,7 +20,7 @@ pub fn documented_answer(name: &str) -> Value {
 
 /// An answer of the latest release.
 pub fn released_answer<A: DeserializeOwned>(name: &str) -> A {
-    decode(&golden(RELEASES[RELEASES.len() - 1])[name].to_string()).expect("it is valid")
+    decode(&golden()[name].to_string()).expect("it is valid")
 }
 
 pub(super) fn operations() -> impl Iterator<Item = (String, &'static Value)> {

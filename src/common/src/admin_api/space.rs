@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Route, nullable};
 
-pub const SPACE: Route<(), SpaceReport> = Route::get("/cluster/space").of_feature("reports of disk space");
+pub const SPACE: Route<(), SpaceReport> = Route::get("/cluster/space");
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 pub struct SpaceReport {
@@ -18,7 +18,7 @@ pub struct ReportedDisk {
     pub free_bytes: Option<u64>,
     #[serde(deserialize_with = "nullable")]
     pub reserve_bytes: Option<u64>,
-    /// Equal for members that share their free space. Version 0.4.0 omits it.
+    /// Equal for members that share their free space.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file_system: Option<String>,
     /// The keyspaces of which the member is a replica once all moves have ended.

@@ -1,4 +1,4 @@
-//! Reads the OpenAPI file of the admin port and the golden answers of the released versions, for tests.
+//! Reads the OpenAPI file of the admin port and the golden answers of the last release, for tests.
 //!
 //! An answer is named by its method and path, the `do` of its request, and its HTTP status unless that is a success:
 //! `GET /status`, `POST /admin/users remove 409`.
@@ -9,8 +9,8 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 
-/// The released commits, oldest first.
-pub const RELEASES: [&str; 5] = ["6621e0e", "3fa44d23", "a295e246", "0b0f17cd", "ed1d7901"];
+/// The commit of the last release.
+pub const LAST_RELEASE: &str = "36835af1";
 
 pub static SPEC: LazyLock<Value> = LazyLock::new(|| {
     serde_json::from_str(include_str!("../../../../docs/spec/admin-openapi.json")).expect("it is JSON")
@@ -26,13 +26,13 @@ pub struct Field {
     pub is_present: bool,
 }
 
-pub fn golden_path(commit: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/golden/admin/{commit}.json"))
+pub fn golden_path() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../tests/golden/admin/{LAST_RELEASE}.json"))
 }
 
 /// The answers of a released node, by name.
-pub fn golden(commit: &str) -> BTreeMap<String, Value> {
-    serde_json::from_slice(&std::fs::read(golden_path(commit)).expect("the file exists")).expect("it is JSON")
+pub fn golden() -> BTreeMap<String, Value> {
+    serde_json::from_slice(&std::fs::read(golden_path()).expect("the file exists")).expect("it is JSON")
 }
 
 pub fn resolved(schema: &'static Value) -> &'static Value {

@@ -6,9 +6,8 @@ use super::{HttpRequest, Route, nullable};
 use crate::limits::STANDBY_COMMAND_WITHIN;
 
 const PATH: &str = "/admin/standby";
-const FEATURE: &str = "standbys";
 
-pub const SITE: Route<(), SiteReport> = Route::get(PATH).of_feature(FEATURE);
+pub const SITE: Route<(), SiteReport> = Route::get(PATH);
 pub const FOLLOW: Route<FollowParams, SiteReport> =
     command(|path, params| HttpRequest::post(path, &StandbyParams::Follow(params)));
 pub const FENCE: Route<(), SiteReport> = command(|path, ()| HttpRequest::post(path, &StandbyParams::Fence));
@@ -61,8 +60,7 @@ pub struct FollowParams {
     pub hold_seconds: Option<u32>,
     #[serde(default)]
     pub discard: bool,
-    /// Left out unless it is set, because nodes of 0.4.0 refuse it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub even_if_promoted: bool,
 }
 
@@ -81,8 +79,7 @@ pub struct PromoteParams {
     pub even_if_alive: bool,
     #[serde(default)]
     pub even_if_incomplete: bool,
-    /// Left out unless it is set, because nodes of 0.4.0 refuse it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub even_if_clocks_differ: bool,
 }
 
@@ -126,22 +123,18 @@ pub struct SiteReport {
     #[serde(deserialize_with = "nullable")]
     pub missing_from_unix_ms: Option<u64>,
     /// The longest hold that this cluster grants a standby, if it has a limit.
-    #[serde(default)]
+    #[serde(deserialize_with = "nullable")]
     pub hold_max_seconds: Option<u32>,
     /// The most that this cluster takes from a primary, if it has a limit.
-    #[serde(default)]
+    #[serde(deserialize_with = "nullable")]
     pub copy_bytes_per_second_max: Option<u64>,
     /// True if the cluster was detached, or follows one that was.
-    #[serde(default)]
     pub is_separate: bool,
     /// The latest terms that the cluster knows, oldest first.
-    #[serde(default)]
     pub terms: Vec<TermReport>,
     /// An address of each site that the cluster asks for later terms.
-    #[serde(default)]
     pub known_sites: Vec<String>,
     /// The data that a command has dropped, and its warnings.
-    #[serde(default)]
     pub notes: Vec<String>,
 }
 
@@ -171,7 +164,7 @@ pub struct LinkReport {
     pub problem: Option<String>,
     pub hold_seconds: u32,
     /// Set at a standby that has been behind for some seconds, and still copies.
-    #[serde(default)]
+    #[serde(deserialize_with = "nullable")]
     pub catch_up: Option<CatchUpReport>,
 }
 
@@ -185,5 +178,5 @@ pub struct CatchUpReport {
 }
 
 const fn command<Q>(encode: fn(&'static str, Q) -> HttpRequest) -> Route<Q, SiteReport> {
-    Route::new(PATH, encode).of_feature(FEATURE).within(STANDBY_COMMAND_WITHIN)
+    Route::new(PATH, encode).within(STANDBY_COMMAND_WITHIN)
 }

@@ -17,8 +17,7 @@ pub struct NodeReport {
     pub id: String,
     pub rack: String,
     pub version: String,
-    /// Since 0.2.0.
-    pub commit: Option<String>,
+    pub commit: String,
     pub phase: String,
     pub summary: Summary,
     #[serde(deserialize_with = "nullable")]
@@ -33,25 +32,17 @@ pub struct NodeReport {
     pub uptime_seconds: u64,
     pub listen: String,
     pub peer_listen: String,
-    /// Since the second release.
+    #[serde(deserialize_with = "nullable")]
     pub redis_listen: Option<String>,
     pub advertised: String,
     pub cluster_id: String,
     pub epoch: u64,
-    /// Since the second release.
-    pub unencrypted_bytes: Option<u64>,
-    /// Since the second release; the first does not track clients.
-    #[serde(default)]
+    pub unencrypted_bytes: u64,
     pub anonymous_clients: Vec<ClientWithoutLogin>,
-    /// Since the second release.
-    pub cluster_key_on_data_disk: Option<bool>,
-    /// Since 0.2.0; earlier nodes have no warnings.
-    #[serde(default)]
+    pub cluster_key_on_data_disk: bool,
     pub warnings: Vec<String>,
-    /// Since 0.2.0.
-    pub backup: Option<LastBackup>,
-    /// Since 0.4.0.
-    pub site: Option<SiteReport>,
+    pub backup: LastBackup,
+    pub site: SiteReport,
     #[serde(deserialize_with = "nullable")]
     pub last_backup: Option<JobReport>,
     #[serde(deserialize_with = "nullable")]
@@ -84,9 +75,8 @@ pub struct Sweeps {
 pub struct SweepBlocker {
     pub name: String,
     pub seconds: u64,
-    /// `unreachable`, `repair`, `move`, `move-paused` or `standby`. Releases up to 0.5.0 state none.
-    #[serde(default)]
-    pub cause: Option<String>,
+    /// `unreachable`, `repair`, `move`, `move-paused` or `standby`.
+    pub cause: String,
 }
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -153,8 +143,7 @@ pub struct ShardStorage {
     pub log_disk_bytes: u64,
     pub store_disk_bytes: u64,
     pub set_aside_bytes: u64,
-    /// Since the second release.
-    pub unencrypted_bytes: Option<u64>,
+    pub unencrypted_bytes: u64,
     pub live_bytes: u64,
     pub runs: u64,
     pub is_indexed: bool,
@@ -182,7 +171,7 @@ pub struct PeerDetails {
     pub peer_address: String,
     #[serde(deserialize_with = "nullable")]
     pub client_address: Option<String>,
-    /// Since the second release.
+    #[serde(deserialize_with = "nullable")]
     pub admin_address: Option<String>,
     pub is_up: bool,
     pub shards_linked: usize,
@@ -204,8 +193,8 @@ pub struct PeerGossip {
     pub wounded_vnodes: u32,
     pub pairs_behind: u32,
     pub hint_bytes: u64,
-    /// Since the second release.
+    #[serde(deserialize_with = "nullable")]
     pub anonymous_clients: Option<u32>,
-    /// Since the second release.
+    #[serde(deserialize_with = "nullable")]
     pub troubles: Option<Vec<String>>,
 }

@@ -1,4 +1,4 @@
-//! Compares the types with the OpenAPI file, and with the golden answers of the released versions.
+//! Compares the types with the OpenAPI file, and with the golden answers of the last release.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use super::samples::{example, operations};
-use super::spec::{RELEASES, SPEC, fields_of, golden, resolved, schemas_of};
+use super::spec::{SPEC, fields_of, golden, resolved, schemas_of};
 use super::{HttpRequest, Route, backups, cluster, damage, decode, jobs, json_of, keys, keyspaces, log_levels};
 use super::{insight, overview, quotas, restart, ring, standby, status, users};
 
@@ -198,34 +198,26 @@ fn the_answer_types_have_the_documented_fields() {
 }
 
 #[test]
-fn the_answers_of_all_releases_parse() {
+fn the_answers_of_the_last_release_parse() {
     let types = answer_types();
     let parse = |name: &str, answer: &Value| types.iter().find(|(known, ..)| *known == name).expect(name).2(answer);
-    for commit in RELEASES {
-        let answers = golden(commit);
-        let jobs = answers["GET /admin/jobs"]["jobs"].as_array().expect("a list");
-        let results = jobs.iter().map(|job| (job["kind"].as_str().expect("a word"), &job["result"]));
-        for (name, answer) in answers.iter().map(|(name, answer)| (name.as_str(), answer)).chain(results) {
-            assert_eq!(parse(name, answer).err(), None, "{name} of {commit}");
-        }
+    let answers = golden();
+    let jobs = answers["GET /admin/jobs"]["jobs"].as_array().expect("a list");
+    let results = jobs.iter().map(|job| (job["kind"].as_str().expect("a word"), &job["result"]));
+    for (name, answer) in answers.iter().map(|(name, answer)| (name.as_str(), answer)).chain(results) {
+        assert_eq!(parse(name, answer).err(), None, "{name}");
     }
 }
 
 #[test]
-fn a_missing_field_is_an_error_unless_a_release_lacks_it() {
-    let mut lacking = BTreeSet::new();
-    for (name, answer) in RELEASES.into_iter().flat_map(golden) {
-        let fields = fields_of(schemas_of(&name).1, &answer, "").unwrap_or_else(|why| panic!("{name}: {why}"));
-        lacking.extend(fields.into_iter().filter(|field| !field.is_present).map(|field| field.name));
-    }
+fn a_missing_field_is_an_error_if_it_is_documented_as_required() {
     for (name, schema, round_trip) in answer_types() {
         let documented = example(schema, false);
         let fields = fields_of(schema, &documented, "").expect(name);
         // The result of a job is parsed separately.
         for field in fields.iter().filter(|field| !field.pointer.contains("/result/")) {
             let error = round_trip(&without(&documented, &field.pointer)).err();
-            let is_needed = field.is_required && !lacking.contains(&field.name);
-            assert_eq!(error.is_some(), is_needed, "{name} without {}: {error:?}", field.name);
+            assert_eq!(error.is_some(), field.is_required, "{name} without {}: {error:?}", field.name);
             let word = field.pointer.rsplit('/').next().expect("a name");
             assert!(error.iter().all(|error| error.contains(&format!("missing field `{word}`"))), "{error:?}");
         }

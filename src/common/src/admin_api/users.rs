@@ -9,7 +9,7 @@ use super::{HttpRequest, Route, Text, nullable};
 /// this path.
 pub const USERS_PATH: &str = "/admin/users";
 
-pub const USERS: Route<(), UserList> = Route::get(USERS_PATH).of_feature(FEATURE);
+pub const USERS: Route<(), UserList> = Route::get(USERS_PATH);
 pub const CREATE_USER: Route<RightsParams, CreatedUser> =
     command(|path, params| HttpRequest::post(path, &UserParams::Create(params)));
 pub const SET_USER: Route<RightsParams, ChangedUser> =
@@ -22,9 +22,7 @@ pub const ALLOW_SWITCH: Route<SwitchConsent, ChangedUser> =
 pub const RENEW_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserParams::RenewCa));
 pub const ADD_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserParams::AddCa));
 pub const RETIRE_CA: Route<(), ChangedAuthorities> = command(|path, ()| HttpRequest::post(path, &UserParams::RetireCa));
-pub const CA: Route<(), Text> = Route::get("/admin/ca").of_feature(FEATURE);
-
-const FEATURE: &str = "users";
+pub const CA: Route<(), Text> = Route::get("/admin/ca");
 
 #[derive(Serialize, Deserialize, Clone, Debug)]
 #[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
@@ -56,11 +54,10 @@ pub struct RightsParams {
     pub admin: bool,
     #[serde(default)]
     pub monitor: bool,
-    /// Left out unless set, because versions up to 0.3.0 refuse the field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub standby: bool,
-    /// Keyspaces that a standby of the user may copy. Left out if empty, because versions up to 0.4.0 refuse the field.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    /// Keyspaces that a standby of the user may copy.
+    #[serde(default)]
     pub copy: Vec<String>,
     /// Keyspaces whose keys the user may read.
     #[serde(default)]
@@ -99,10 +96,8 @@ pub struct ListedUser {
     pub name: String,
     pub admin: bool,
     pub monitor: bool,
-    /// Since 0.4.0, and only if it is set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
-    /// These two since 0.5.0, and only if they are set.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copy: Vec<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -115,8 +110,7 @@ pub struct ListedUser {
 pub struct CreatedUser {
     pub name: String,
     pub password: String,
-    /// Since 0.2.0.
-    pub is_first: Option<bool>,
+    pub is_first: bool,
     pub epoch: u64,
 }
 
@@ -172,5 +166,5 @@ impl ListedUser {
 }
 
 const fn command<Q, A>(encode: fn(&'static str, Q) -> HttpRequest) -> Route<Q, A> {
-    Route::new(USERS_PATH, encode).of_feature(FEATURE)
+    Route::new(USERS_PATH, encode)
 }

@@ -66,7 +66,7 @@ pub(super) struct RolloutMember {
     has_passed_watch: bool,
     /// True if the member may keep the troubles that it has before its restart.
     accepts_faults: bool,
-    /// `None` until it reports them, which the asked member does not in version 0.5.0.
+    /// `None` until it has reported them.
     earlier_troubles: Option<BTreeSet<String>>,
     pub(super) needed_access: ClientAccess,
     /// The last probe of the new process.
@@ -82,7 +82,7 @@ impl RolloutMember {
     ) -> RolloutMember {
         RolloutMember {
             planned_start: planned.map(|member| member.start_id),
-            installation: planned.and_then(|member| member.installation),
+            installation: planned.map(|member| member.installation),
             new_start: None,
             may_be_stopping: false,
             has_passed_watch: false,
@@ -121,8 +121,8 @@ impl RolloutMember {
             return true;
         }
         self.may_be_stopping &= readiness.is_stopping() || readiness.is_reserved;
-        if let Some(troubles) = readiness.troubles.as_ref().filter(|_| self.accepts_faults) {
-            self.earlier_troubles.get_or_insert_default().extend(troubles.iter().cloned());
+        if self.accepts_faults {
+            self.earlier_troubles.get_or_insert_default().extend(readiness.troubles.iter().cloned());
         }
         false
     }
@@ -149,11 +149,10 @@ impl RolloutMember {
         if let Some(trouble) = of_load.first() {
             return suspect(format!("{HAS_TROUBLE}{trouble} after its restart"));
         }
-        let address = match &readiness.advertised {
-            _ if self.needed_access == ClientAccess::Fails => return MemberHealth::Well,
-            None => return suspect("has not named its address for clients".to_owned()),
-            Some(address) => address.clone(),
-        };
+        if self.needed_access == ClientAccess::Fails {
+            return MemberHealth::Well;
+        }
+        let address = readiness.advertised.clone();
         let Some(probe) = self.probe.as_ref().filter(|probe| probe.address == address) else {
             return MemberHealth::Unprobed(address);
         };
@@ -190,7 +189,7 @@ impl RolloutMember {
             let is_accepted = is_allowed || is_among(word, &EXPECTED) || options.despite.contains(*word);
             !is_accepted && self.earlier_troubles.as_ref().is_some_and(|earlier| !earlier.contains(*word))
         };
-        readiness.troubles.iter().flatten().filter(is_new).map(String::as_str)
+        readiness.troubles.iter().filter(is_new).map(String::as_str)
     }
 
     fn failure_of(&self, ClientProbe { address, access, error }: &ClientProbe) -> Option<String> {

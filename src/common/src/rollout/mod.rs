@@ -109,7 +109,7 @@ impl Rollout {
         state: &RestartState,
         probes: &BTreeMap<String, ClientProbe>,
     ) -> Rollout {
-        let is_continued = plan.is_continued || !plan.restarted.is_empty();
+        let is_continued = plan.is_continued;
         let accepts_faults = !is_continued && !options.is_remedy;
         // If no member serves the command, an earlier run may have caused that.
         let least =

@@ -52,7 +52,7 @@ pub(super) fn ahead(names: &Names<'_>, clocks: &[ClockReport]) -> (String, Strin
             "A clock that was ahead has put the last sweep {} into the future: writes are refused on {list}.",
             span(seconds)
         );
-        let remedy = "Check that the clocks are right, and that most keepers are up and run a version after 0.3.0. \
+        let remedy = "Check that the clocks are right, and that most keepers are up. \
                       They then correct the sweep within seconds.";
         return (text, remedy.to_owned());
     }
@@ -62,8 +62,8 @@ pub(super) fn ahead(names: &Names<'_>, clocks: &[ClockReport]) -> (String, Strin
     };
     let text =
         format!("A clock was ahead and has left timestamps in the future on {list}: writes are refused there {until}.");
-    let remedy = "Wait for that time; or check that the clocks are right, and restart there with a version after \
-                  0.3.0 and `rewind-clock = true`, one node at a time.";
+    let remedy = "Wait for that time; or check that the clocks are right, and restart there with \
+                  `rewind-clock = true`, one node at a time.";
     (text, remedy.to_owned())
 }
 

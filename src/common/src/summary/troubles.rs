@@ -131,8 +131,8 @@ pub(super) fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -
         Trouble::RepairUnanswered => (
             format!("Repair on {list} has made no progress for a minute: a reachable replica does not answer its requests, \
                  or refuses them."),
-            "The log of that node names the replica. Check its disk and the link to it, and upgrade it if it runs 0.4.0 or \
-             earlier. Repair continues by itself where it has stopped."
+            "The log of that node names the replica. Check its disk and the link to it. Repair continues by itself \
+             where it has stopped."
                 .into(),
         ),
         Trouble::RepairNotStored => (

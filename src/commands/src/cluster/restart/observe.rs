@@ -1,4 +1,4 @@
-//! Observes the members during a restart: through the admin port of one, and as a client of each.
+//! Tries each member as a client during a restart.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -6,35 +6,13 @@ use std::io::{self, Read, Write};
 use bytes::BytesMut;
 use rondo_client::Login;
 use rondo_client::session::Session;
-use rondo_common::admin_api::restart::{RESTART_STATE, RestartState};
-use rondo_common::admin_api::status::STATUS;
-use rondo_common::exit::Failure;
 use rondo_common::rollout::{ClientAccess, ClientProbe};
 use rondo_protocol::limits::FRAME_BODY_BYTES_MAX;
 use rondo_protocol::wire::{ClientReply, Frame, decode_reply, next_frame};
 
-use crate::connection::admin_client::call;
 use crate::connection::admin_port::{connect, parts_of};
-use crate::connection::http_client::{self, AdminAddress};
+use crate::connection::http_client;
 use crate::limits::{GREETING_WITHIN, RESTART_PROBES_MAX};
-
-/// Asks for the state of all members. What version 0.5.0 omits is taken from the gossip that the asked member has.
-pub(super) fn poll(admin: &AdminAddress) -> Result<RestartState, Failure> {
-    let mut state = call(admin, &RESTART_STATE, ())?.value;
-    if state.members.iter().all(|member| member.troubles.is_some()) {
-        return Ok(state);
-    }
-    let status = call(admin, &STATUS, ())?.value;
-    for member in state.members.iter_mut().filter(|member| member.troubles.is_none()) {
-        if member.name == status.name {
-            member.advertised = Some(status.advertised.clone());
-        } else if let Some(peer) = status.peers.iter().find(|peer| peer.name == member.name) {
-            member.advertised.clone_from(&peer.client_address);
-            member.troubles = peer.said.as_ref().and_then(|said| said.troubles.clone());
-        }
-    }
-    Ok(state)
-}
 
 /// Connects to each of the `members`, given by name and address, as a program with `login` does.
 pub(super) fn probe(members: &[(String, String)], login: &Login) -> BTreeMap<String, ClientProbe> {

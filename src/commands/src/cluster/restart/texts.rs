@@ -15,7 +15,7 @@ pub(super) fn print_plan(
     (rollout, obstacles): (&Rollout, &[String]),
     arguments: &RestartArguments,
 ) -> io::Result<()> {
-    if plan.is_continued || !plan.restarted.is_empty() {
+    if plan.is_continued {
         let names = if plan.restarted.is_empty() { "none".to_owned() } else { plan.restarted.join(", ") };
         writeln!(
             out,

@@ -12,7 +12,7 @@ use crate::output::report::{count_cell, key_cell, percentile_cell};
 /// The users and the keys that a line names.
 const LEADERS: usize = 3;
 
-/// A report is `None` if it has failed, for example because the node is older than 0.3.0.
+/// A report is `None` if it has failed.
 #[derive(Default)]
 pub(super) struct ClusterLook {
     load: Option<ClusterLoad>,
