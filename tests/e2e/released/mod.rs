@@ -15,6 +15,7 @@ mod repair;
 mod store;
 mod stored;
 mod table;
+mod too_old;
 mod watch;
 
 use std::net::{Ipv4Addr, TcpListener};

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use rondo_client::blocking::Client;
 
-use super::{SECOND, released, said, sh, unpack_program};
-use crate::support::account::patient;
+use super::{FIRST, SECOND, close_under_load, new_program, released, said, sh, unpack_program};
+use crate::support::account::{Account, Load, patient};
 use crate::support::backup::create;
 use crate::support::{TestCluster, eventually, metric};
 
@@ -46,11 +46,32 @@ fn upgrade_together(cluster: &mut TestCluster) {
     let nodes = 0..cluster.nodes().len();
     nodes.clone().for_each(|node| cluster.node(node).stop());
     for node in nodes {
-        cluster.node(node).program = PathBuf::from(env!("CARGO_BIN_EXE_rondo"));
+        cluster.node(node).program = new_program().to_owned();
         cluster.node(node).launch();
     }
     cluster.nodes().iter().for_each(|node| node.wait_until_ready());
     cluster.wait_until_in_sync();
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn three_nodes_of_the_first_release_are_upgraded_together_with_all_their_keys() {
+    let Some(folder) = released(FIRST) else { return };
+    let (mut cluster, old) = released_cluster(&folder, 3, "");
+    let (admin, address) = (cluster.nodes()[0].admin.to_string(), cluster.nodes()[0].client.to_string());
+    let count = ["add", "visits", "1", "--keyspace", "counters", "--addr", &address];
+    said(&old, &["keyspace", "create", "counters", "--policy", "register", "--admin", &admin]);
+    assert_eq!(said(&old, &count), "1");
+    fill(&old, &cluster, 1000);
+
+    upgrade_together(&mut cluster);
+    check_filled(&cluster.connect(), 1..=1000);
+    assert_eq!(said(new_program(), &count), "2");
+
+    // This release has no TLS. The first user brings keys for all members, and the links between them move to TLS.
+    let busy = Account::open("busy", 200, 100);
+    let load = Load::start(&busy, || cluster.connect(), &patient());
+    check_filled(&close_under_load(&cluster, &busy, load), 1..=1000);
 }
 
 #[test]
