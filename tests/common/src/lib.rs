@@ -12,4 +12,4 @@ mod skip;
 
 pub use ask::{SOON, eventually, http, http_get, http_within};
 pub use background_reads::background_read_bytes;
-pub use skip::{repeat_on_failure, repeated, skip};
+pub use skip::{repeat_on_failure, skip};

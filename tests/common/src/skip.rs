@@ -10,7 +10,7 @@ pub fn skip(why: &str) {
 
 /// Prints that the current test repeats a step after a failure, as one line. Bypasses the harness's output capture, so
 /// that CI can list the repeats. Call it on the test's own thread, which the harness names after the test.
-pub fn repeated(why: &str) {
+fn repeated(why: &str) {
     let thread = std::thread::current();
     let test = thread.name().unwrap_or("unnamed");
     let why = why.replace(['\r', '\n'], " ");
@@ -19,7 +19,7 @@ pub fn repeated(why: &str) {
 }
 
 /// Returns the first success of up to `attempts_max` calls of `attempt`. An error says why the attempt has failed, and
-/// is printed by [`repeated`].
+/// is printed.
 ///
 /// # Panics
 /// The last attempt fails too.

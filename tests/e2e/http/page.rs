@@ -7,14 +7,13 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rondo_client::Operation;
-use rondo_test_common::repeat_on_failure;
 
 use crate::clusters::self_checks::outdate_digests;
 use crate::support;
 use crate::support::account::{Account, Load, patient};
 use crate::support::browser::Browser;
 use crate::support::shell::{Shell, first_word};
-use crate::support::{TestCluster, http, rondo};
+use crate::support::{TestCluster, http, http_json, rondo};
 
 /// The time within which the page must show a failed node.
 const SHOWN_WITHIN: Duration = Duration::from_secs(5);
@@ -23,6 +22,21 @@ const HEALTHY: &str = r"^All is well|^(\d nodes answer and are in sync|The node 
 const MARKUP: &str = "<img src=x onerror=\"window.ran=1\">";
 /// The number of pixels by which the page is wider than the window.
 const OVERFLOW: &str = "const page = document.documentElement; return page.scrollWidth - page.clientWidth";
+/// The number of routes that the page polls.
+const POLLED_ROUTES: usize = 8;
+/// Saves the next answer of each route, and repeats it unless `phase.source` is `live`. Polls come ten times as often.
+const SAVE_ANSWERS: &str = "
+    const [fetchLive, later, saved] = [window.fetch, window.setTimeout, new Map()];
+    window.phase = { source: 'live', answers: {} };
+    window.setTimeout = (work, pause) => later(work, pause / 10);
+    window.fetch = async (path, options) => {
+        const { source, answers } = window.phase;
+        const isLive = source === 'live' || !saved.has(path);
+        const text = isLive ? await (await fetchLive(path, options)).text() : saved.get(path);
+        if (!saved.has(path)) saved.set(path, text);
+        answers[path] = (answers[path] ?? 0) + 1;
+        return new Response(text);
+    };";
 
 /// True while the text of an element matches.
 fn reads(id: &str, pattern: &str) -> String {
@@ -41,6 +55,20 @@ fn open(browser: &Browser, cluster: &mut TestCluster) {
     browser.wait_for(&reads("sentence", HEALTHY));
     // An empty notice must not show its warning sign.
     browser.wait_for("[...document.querySelectorAll('#summary p:empty')].every((one) => one.offsetHeight === 0)");
+}
+
+/// Waits until the page has taken an answer of each route from `source`. It asks again only after that.
+fn await_reports(browser: &Browser, source: &str) {
+    browser.run(&format!("window.phase = {{ source: '{source}', answers: {{}} }}"));
+    browser.wait_for(&format!(
+        "Object.values(window.phase.answers).filter((count) => 1 < count).length === {POLLED_ROUTES}"
+    ));
+}
+
+fn elements_for_saved_answers(browser: &Browser) -> serde_json::Value {
+    // Some reports are drawn only with the next overview.
+    (0..2).for_each(|_| await_reports(browser, "saved"));
+    browser.run("return document.querySelectorAll('*').length")
 }
 
 #[test]
@@ -66,22 +94,19 @@ fn three_nodes_at_work_are_drawn_and_one_that_goes_is_shown_within_seconds() {
     browser.run("document.querySelector('#hot-keys button').click()");
     browser.wait_for(&reads("whereabouts", "^Token"));
 
-    // A machine that is busy with other things may need a second try.
-    repeat_on_failure(3, || {
-        cluster.node(2).kill();
-        let killed = Instant::now();
-        browser.wait_for("document.querySelector('#racks .away[data-node=n2]')");
-        let shown = killed.elapsed();
-        browser.wait_for(&reads("sentence", "n2 is unreachable"));
-        browser.wait_for(&reads("event-rows", "n2 is out of reach"));
-        browser.wait_for(&reads("incomplete", "incomplete without n2"));
-        browser.wait_for("document.body.innerText.match(/incomplete without/gi).length === 1");
-        assert_eq!(browser.run("return document.body.innerText.match(/.*`.*/g)"), serde_json::json!(null));
-        cluster.node(2).launch();
-        browser.wait_for("!document.querySelector('#racks .away')");
-        browser.wait_for(&reads("sentence", HEALTHY));
-        if shown <= SHOWN_WITHIN { Ok(()) } else { Err(format!("a killed node was shown after {shown:.1?}")) }
-    });
+    cluster.node(2).kill();
+    let killed = Instant::now();
+    browser.wait_for("document.querySelector('#racks .away[data-node=n2]')");
+    let shown = killed.elapsed();
+    assert!(shown <= SHOWN_WITHIN, "a killed node was shown after {shown:.1?}");
+    browser.wait_for(&reads("sentence", "n2 is unreachable"));
+    browser.wait_for(&reads("event-rows", "n2 is out of reach"));
+    browser.wait_for(&reads("incomplete", "incomplete without n2"));
+    browser.wait_for("document.body.innerText.match(/incomplete without/gi).length === 1");
+    assert_eq!(browser.run("return document.body.innerText.match(/.*`.*/g)"), serde_json::json!(null));
+    cluster.node(2).launch();
+    browser.wait_for("!document.querySelector('#racks .away')");
+    browser.wait_for(&reads("sentence", HEALTHY));
     assert_eq!(browser.console(), Vec::<String>::new());
 }
 
@@ -96,16 +121,16 @@ fn a_page_that_stays_open_meets_its_node_again_and_does_not_grow() {
     cluster.node(0).restart();
     browser.wait_for(&reads("sentence", HEALTHY));
     browser.wait_for("document.querySelector('#history svg')");
-    // The first answers after the restart may still add rows. A page that leaks grows in every round.
-    repeat_on_failure(5, || {
-        let elements =
-            || browser.run("performance.clearResourceTimings(); return document.querySelectorAll('*').length");
-        let before = elements();
-        browser.wait_for("performance.getEntriesByType('resource').some(({ name }) => name.endsWith('/cluster/slow'))");
-        browser.wait_for("performance.getEntriesByType('resource').length > 8");
-        let after = elements();
-        if after == before { Ok(()) } else { Err(format!("the page went from {before} to {after} elements")) }
-    });
+    // An empty history leaves the charts as they are.
+    let admin = cluster.node(0).admin;
+    let has_history = |load: serde_json::Value| load["history"]["reads"][0].is_number();
+    assert!(support::eventually(|| http_json(admin, "/cluster/load").is_some_and(has_history)));
+
+    // The number of elements depends on the answers, so it is compared for the same answers.
+    browser.run(SAVE_ANSWERS);
+    let before = elements_for_saved_answers(&browser);
+    await_reports(&browser, "live");
+    assert_eq!(elements_for_saved_answers(&browser), before);
 }
 
 #[test]

@@ -6,7 +6,6 @@ use std::process::{Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rondo_test_common::repeat_on_failure;
 use serde_json::json;
 
 use crate::support::python::python_with;
@@ -108,15 +107,14 @@ fn a_flush_empties_the_database_on_all_nodes_and_nothing_that_is_written_afterwa
     let ask = |node: usize, lines: &str| {
         String::from_utf8(replies(cluster.nodes()[node].redis, lines)).expect("text").replace("\r\n", " ")
     };
-    let keys: String = (0..1500).map(|number| format!("SET key{number} 1\n")).collect();
-    // On a machine that is busy with other tests, replicas may answer too late.
-    repeat_on_failure(10, || {
-        let replies = ask(0, &format!("{keys}DBSIZE"));
-        if replies.ends_with("+OK :1500 +OK ") {
-            return Ok(());
-        }
-        Err(format!("not all keys were stored: {:.200}", replies.replace("+OK ", "")))
-    });
+    // The writes of one pipeline run at the same time, and each has 5 s. That is too short for 1,024 changes of registers
+    // on unoptimised nodes that share their cores.
+    const AT_ONCE: usize = 50;
+    for first in (0..1500).step_by(AT_ONCE) {
+        let sets: Vec<String> = (first..first + AT_ONCE).map(|number| format!("SET key{number} 1")).collect();
+        assert_eq!(ask(0, &sets.join("\n")), "+OK ".repeat(AT_ONCE + 1));
+    }
+    assert_eq!(ask(0, "DBSIZE"), ":1500 +OK ");
     assert_eq!(ask(1, "FLUSHDB\nSET key7 2"), "+OK +OK +OK ");
     assert_eq!(ask(2, "DBSIZE\nGET key7\nGET key8"), ":1 $1 2 $-1 +OK ");
     assert_eq!(ask(2, "SELECT 1\nSET a 1\nFLUSHALL\nDBSIZE\nSELECT 0\nDBSIZE"), "+OK +OK +OK :0 +OK :0 +OK ");

@@ -7,8 +7,6 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use rondo_test_common::repeated;
-
 use crate::support::python::python_with;
 use crate::support::{TestCluster, skip};
 
@@ -18,7 +16,7 @@ const SUITE_WITHIN: &str = "900";
 /// The minimum number of passed tests, so that a suite that runs nothing is noticed.
 const REDIS_PASSED_MIN: usize = 230;
 const REDIS_PY_PASSED_MIN: usize = 380;
-/// The units of the Redis suite that use features of rondo.
+/// The units of the Redis suite that use features of rondo, except [`TIMED_UNIT`].
 const UNITS: &[&str] = &[
     "unit/protocol",
     "unit/keyspace",
@@ -26,11 +24,13 @@ const UNITS: &[&str] = &[
     "unit/type/string",
     "unit/type/incr",
     "unit/type/hash",
-    "unit/expire",
     "unit/multi",
     "unit/quit",
     "unit/other",
 ];
+/// This unit gives three writes and a `DBSIZE` half a second. So it needs a node whose syncs do not wait for a shared
+/// disk, and whose listings do not read the tombstones of the other units.
+const TIMED_UNIT: &str = "unit/expire";
 /// The modules of the redis-py suite that run. The others need a cluster, Redis modules, or no server.
 const MODULES: &[&str] = &["commands", "connection_pool", "encoding", "lock", "pipeline"];
 
@@ -64,8 +64,12 @@ fn text(output: &Output) -> String {
 #[ignore = "second tier: needs the suites of Redis and redis-py"]
 fn the_tests_of_redis_pass() {
     let Some(directory) = suite("redis") else { return };
-    let run = |units: &[&str]| {
-        let cluster = TestCluster::start_with(1, 2, SETTINGS);
+    let run = |units: &[&str], parent: &Path| {
+        let home = tempfile::tempdir_in(parent).expect("a directory");
+        let mut cluster = TestCluster::lay_out(1, 2);
+        cluster.configure(SETTINGS);
+        cluster.node(0).set("--data", &home.path().join("n0").display().to_string());
+        cluster.found();
         let node = cluster.nodes()[0].redis;
         bounded("tclsh")
             .arg(own_file("suite.tcl"))
@@ -76,21 +80,17 @@ fn the_tests_of_redis_pass() {
             .output()
             .expect("timeout starts")
     };
-    let output = run(UNITS);
-    if output.status.code() == Some(127) {
-        return skip("the tests of redis: there is no tclsh");
+    let mut text = String::new();
+    for (units, parent) in [(UNITS, std::env::temp_dir()), (&[TIMED_UNIT], "/dev/shm".into())] {
+        let output = run(units, &parent);
+        if output.status.code() == Some(127) {
+            return skip("the tests of redis: there is no tclsh");
+        }
+        text += &self::text(&output);
+        assert!(output.status.success(), "{text}");
     }
-    let text = text(&output);
-    assert!(output.status.success(), "{text}");
     let count = |outcome: &str| text.lines().filter(|line| line.starts_with(outcome)).count();
-    let mut failed: Vec<&str> = text.lines().filter(|line| line.starts_with("failed ")).collect();
-    if !failed.is_empty() {
-        // The tests of expiry assume that a few writes take less than a fraction of a second, which a busy disk breaks.
-        repeated(&format!("unit/expire runs again after: {}", failed.join("; ")));
-        let again = self::text(&run(&["unit/expire"]));
-        let passes = |name: &str| again.lines().any(|line| line.strip_prefix("ok ") == Some(name));
-        failed.retain(|line| !line.match_indices(": ").any(|(end, _)| passes(&line["failed ".len()..end])));
-    }
+    let failed: Vec<&str> = text.lines().filter(|line| line.starts_with("failed ")).collect();
     assert!(failed.is_empty(), "{}", failed.join("\n"));
     println!("{} passed, {} need what rondo lacks, {} excepted", count("ok "), count("lacking "), count("excepted "));
     assert!(REDIS_PASSED_MIN <= count("ok "), "too many are left out:\n{text}");
