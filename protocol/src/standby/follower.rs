@@ -183,7 +183,7 @@ impl StandbyFollower {
         }
         self.ledger.add(from, report, now.instant);
         let answer = self.ledger.answer(&self.own, report.epoch, self.clock.earliest(now.instant), now);
-        let catch_up = Trailing(report.bound.0.and_then(|_| self.ledger.catch_up(&answer, now)));
+        let catch_up = Trailing(self.ledger.catch_up(&answer, now));
         Some(KeeperAnswer { catch_up, ..answer })
     }
 
@@ -297,7 +297,7 @@ impl StandbyFollower {
             reaches_primary,
             pieces: pieces.map(|(range, cursor)| (range, cursor.clone())).collect(),
             problem: problem.map(|problem| problem.to_string()).unwrap_or_default(),
-            bound: Trailing(Some(self.window.bound())),
+            bound: self.window.bound(),
         };
         for keeper in self.own.keepers() {
             if keeper != self.me {

@@ -103,8 +103,6 @@ pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 pub const FORECAST_FROM_LAG: Duration = Duration::from_secs(5);
 /// A forecast needs the progress of the first time, and uses that of the second one at most.
 pub const FORECAST_TIMES: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(30)];
-/// For how long a member sends its reports in the form of version 0.5.0 to a keeper that has refused the current one.
-pub const OLD_REPORTS_FOR: Duration = Duration::from_secs(60);
 
 /// The lag above which a switch does not pause the primary, because the pause would be too long.
 pub const SWITCH_LAG_MAX: Duration = Duration::from_secs(3);

@@ -39,8 +39,7 @@ pub struct MemberReport {
     pub(super) reaches_primary: bool,
     pub(super) pieces: Vec<(TokenRange, StandbyCursor)>,
     pub(super) problem: String,
-    /// `None` in the form of version 0.5.0, whose answer has no forecast.
-    pub(super) bound: Trailing<CopyBound>,
+    pub(super) bound: CopyBound,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -56,7 +55,7 @@ pub struct KeeperAnswer {
     pub(super) catch_up: Trailing<CatchUp>,
 }
 
-/// A last field that version 0.5.0 lacks. It takes no bytes if it is `None`.
+/// An optional last field. It takes no bytes if it is `None`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Trailing<T>(pub(super) Option<T>);
 
@@ -67,14 +66,6 @@ impl<T: Field> Field for Trailing<T> {
 
     fn read(reader: &mut Reader, what: &'static str) -> Result<Trailing<T>, DecodeError> {
         (reader.remaining() != 0).then(|| reader.read(what)).transpose().map(Trailing)
-    }
-}
-
-impl MemberReport {
-    /// The report for a keeper of version 0.5.0 or earlier.
-    #[must_use]
-    pub fn in_old_form(self) -> MemberReport {
-        MemberReport { bound: Trailing(None), ..self }
     }
 }
 
@@ -124,7 +115,7 @@ impl Ledger {
             self.coverage.improve(*range, cursor);
         }
         let as_of = report.pieces.iter().map(|(_, cursor)| cursor.as_of).min();
-        self.bounds.extend(as_of.zip(report.bound.0).map(|bound| (from, bound)));
+        self.bounds.extend(as_of.map(|as_of| (from, (as_of, report.bound))));
         if report.reaches_primary {
             self.able.insert(from, now);
         }

@@ -11,6 +11,7 @@ use rondo_protocol::standby::{STANDBY_REFUSAL, STANDBY_SINCE_VERSION, StandbyRep
 use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::topology::Site;
 use rondo_protocol::topology::site::SiteRole;
+use rondo_protocol::wire::PeerReject;
 use rondo_protocol::wire::quota::QuotaRefusal;
 use rondo_protocol::wire::request::DataRequest;
 use rondo_protocol::wire::{BatchKind, ErrorCode, ErrorReply, Opcode, begin_frame};
@@ -21,6 +22,9 @@ use super::{ClientWork, Connections};
 
 /// The fastest regular level of zstd. A page is compressed on the shard's own core.
 const COMPRESSION_LEVEL: i32 = 1;
+
+/// The names that the standbys of releases before 0.6.0 give themselves. Once promoted, they would not stop this primary.
+const OLD_STANDBYS: [&str; 2] = ["rondo-standby/0.4.0", "rondo-standby-link/0.5.0"];
 
 /// Why a cluster refuses all writes until an operator changes its role.
 #[derive(Clone, Debug)]
@@ -100,6 +104,9 @@ impl Connections {
             Err(error) => Some(error.to_string()),
             Ok(()) if self.accounts.get(connection.account).is_suspended() => {
                 Some(QuotaRefusal::Suspended.message().to_owned())
+            }
+            Ok(()) if OLD_STANDBYS.contains(&&*connection.label.name) => {
+                Some(PeerReject::too_old("the standby").message)
             }
             Ok(()) => None,
         };
