@@ -1,9 +1,7 @@
-//! The benchmarks: server CPU per operation, latency and memory, compared with a plain TCP echo and, if installed,
-//! Redis.
+//! The benchmarks that the manual quotes, and those that guard a goal.
 //!
-//! On a shared machine, throughput depends mostly on other tenants. The unit is therefore microseconds of server CPU
-//! per operation, over all threads and nodes. Each figure is also given as a ratio to an echo of the same bytes at the
-//! same depth in the same run.
+//! On a shared machine, throughput depends mostly on other tenants. The usual unit is therefore microseconds of server
+//! CPU per operation, over all threads and nodes.
 
 mod baselines;
 mod beside;
@@ -54,7 +52,7 @@ pub struct BenchOptions {
     /// Write the figures as JSON to this file (`-` for standard output, instead of the table).
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Measure only this part.
+    /// Measure this part, instead of gets and puts compared with Redis.
     #[arg(long, value_name = "PART")]
     only: Option<Part>,
     /// The rondo binary of another version: compare each case with it and with Redis, in alternating turns. With
@@ -86,38 +84,34 @@ enum Part {
     Metrics,
     /// The cost of REST compared with the binary protocol.
     Rest,
-    /// Registers compared with strict quorums and with etcd. Not part of the default run.
+    /// Registers compared with strict quorums and with etcd.
     Registers,
-    /// The Python client compared with redis-py, both from the `python3` in `PATH`. Not part of the default run.
+    /// The Python client compared with redis-py, both from the `python3` in `PATH`.
     Python,
-    /// The Go and Java clients compared with Debian's redigo and go-redis, and with `--jedis`. Not part of the
-    /// default run.
+    /// The Go and Java clients compared with Debian's redigo and go-redis, and with `--jedis`.
     Clients,
-    /// `rondo import` and `rondo export` compared with `rondo-loadgen load`. Not part of the default run.
+    /// `rondo import` and `rondo export` compared with `rondo-loadgen load`.
     Transfer,
-    /// The delay of events compared with etcd, idle watches, and the rate of a feed. Not part of the default run.
+    /// The delay of events compared with etcd, idle watches, and the rate of a feed.
     Watch,
-    /// A standby behind a slow link: its lag, its cost, its first copy and its catching up. Not part of the default run.
+    /// A standby behind a slow link: its lag, its cost, its first copy and its catching up.
     Standby,
-    /// The round trips and bytes of listings, feeds, exports, comparisons and restores at 3, 48 and 192 shards. Not part
-    /// of the default run.
+    /// The round trips and bytes of listings, feeds, exports, comparisons and restores at 3, 48 and 192 shards.
     RoundTrips,
-    /// Two shards compared with one. Not part of the default run.
+    /// Two shards compared with one.
     Shards,
-    /// The tail latency of gets during checkpoints and merges. Not part of the default run.
+    /// The tail latency of gets during checkpoints and merges.
     Tails,
-    /// Ten minutes at full load while nodes are killed, then a check of every acknowledged write. Not part of the
-    /// default run.
+    /// Ten minutes at full load while nodes are killed, then a check of every acknowledged write.
     Kills,
-    /// Data many times larger than memory, compared with Kvrocks. Needs root, 30 GB of disk and an hour or more. Not
-    /// part of the default run.
+    /// Data many times larger than memory, compared with Kvrocks. Needs root, 30 GB of disk and an hour or more.
     Big,
     /// Latency and failures of a cluster beside faults and background work, through the client library, with a chart.
-    /// Needs root, 32 GB of disk and half an hour. Not part of the default run.
+    /// Needs root, 32 GB of disk and half an hour.
     #[value(aliases = ["healing", "growth"])]
     Slo,
     /// Whether repair, hints, moves and jobs end on virtual nodes of 10 million keys, and what they read and send. Needs
-    /// 17 GB of disk and 20 minutes. Not part of the default run.
+    /// 17 GB of disk and 20 minutes.
     Size,
 }
 
@@ -152,17 +146,7 @@ fn measure(options: &BenchOptions, harness: &Harness, report: &mut Report) -> Re
         Some(Part::Big) => big::measure(harness, &options.resources, &options.big, report),
         Some(Part::Slo) => slo::measure(harness, &options.resources, &options.slo, report),
         Some(Part::Size) => size::measure(harness, &options.resources, &options.size, report),
-        None => {
-            if let Some(other) = &harness.beside {
-                return beside::measure(other, harness, report);
-            }
-            baselines::measure_echo(harness, report)?;
-            baselines::measure_redis(harness, report)?;
-            rondo::measure(harness, report)?;
-            rest::measure(harness, report)?;
-            memory::measure(harness, report)?;
-            idle::measure(harness, report)
-        }
+        None => beside::measure(harness, report),
     }
 }
 

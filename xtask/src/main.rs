@@ -34,8 +34,7 @@ enum Chore {
     Ci(ci::CiOptions),
     /// Make the archive, the Debian package, the container image, the wheel and the jar, with their checksums.
     Dist(dist::DistOptions),
-    /// Measure CPU per operation, latency and memory of the shipped binary, compared with a plain TCP echo in the same
-    /// run.
+    /// Measure CPU per operation, latency and memory of the shipped binary.
     Bench(Box<bench::BenchOptions>),
     /// Measure the log: durable puts that share no sync, and the recovery after a crash.
     BenchStorage(bench::storage::StorageOptions),

@@ -1,9 +1,8 @@
-//! Compares every case with another version of rondo and with Redis, both in memory and durable.
+//! Compares every case with Redis and Valkey, both in memory and durable, and with the program of `--beside`.
 //!
 //! Other work on the machine affects even the CPU time of a request. So all servers run at once, the load alternates
 //! between them, and medians are reported.
 
-use std::path::Path;
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -59,8 +58,7 @@ const PEERS: [(&str, [&str; 2]); 2] = [
     ("valkey-server", ["Valkey", "Valkey, appendfsync always"]),
 ];
 
-/// Compares this version with the program at `other`.
-pub fn measure(other: &Path, harness: &Harness, report: &mut Report) -> Result<(), String> {
+pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     let directory = TempDir::with_prefix("rondo-bench-").map_err(|error| error.to_string())?;
     let mut redis = Vec::new();
     for (program, names) in PEERS {
@@ -74,11 +72,12 @@ pub fn measure(other: &Path, harness: &Harness, report: &mut Report) -> Result<(
         }
     }
     for (nodes, cases) in [(1, ONE_NODE.to_vec()), (3, three_nodes().collect::<Vec<_>>())] {
-        let (ours, theirs) = (harness.cluster(nodes, &[])?, Cluster::start(other, nodes, &[])?);
-        let mut contestants = vec![
-            Contestant::of_cluster("this version".to_owned(), &ours),
-            Contestant::of_cluster(other.display().to_string(), &theirs),
-        ];
+        let ours = harness.cluster(nodes, &[])?;
+        let mut contestants = vec![Contestant::of_cluster("this version".to_owned(), &ours)];
+        let theirs = harness.beside.as_ref().map(|other| Cluster::start(other, nodes, &[])).transpose()?;
+        if let Some((other, theirs)) = harness.beside.as_ref().zip(theirs.as_ref()) {
+            contestants.push(Contestant::of_cluster(other.display().to_string(), theirs));
+        }
         // Redis has no quorums, so it takes part only in the single-node cases.
         contestants.extend(redis.iter().filter(|_| nodes == 1).map(|(name, redis)| Contestant::of_redis(name, redis)));
         for contestant in &contestants {

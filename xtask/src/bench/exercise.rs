@@ -5,12 +5,13 @@ use std::process::Command;
 
 use tempfile::NamedTempFile;
 
-use super::case::{CONNECTIONS, DEPTHS, REDIS_KEYS};
+use super::case::{CONNECTIONS, DEPTHS, REDIS_KEYS, arguments_of};
 use super::harness::load_generator::Target;
 use super::harness::programs::Programs;
 use super::harness::{Harness, say};
 use super::report::Report;
-use super::{registers, rest, rondo, shards};
+use super::rondo::{HOT_KEYS, ONE_NODE, three_nodes};
+use super::{registers, rest};
 use crate::ports::free_address;
 use crate::proc::output;
 use crate::servers::series;
@@ -22,12 +23,40 @@ const COLD_KEYS: u64 = 40_000;
 pub fn run() -> Result<(), String> {
     let harness = Harness { programs: Programs::of_packages(), beside: None, is_quick: true, case_seconds: 1 };
     let mut ignored = Report::default();
-    rondo::measure(&harness, &mut ignored)?;
-    shards::measure(&harness, &mut ignored)?;
+    run_cases(&harness)?;
+    ask_two_shards(&harness)?;
     rest::measure(&harness, &mut ignored)?;
     registers::measure_own(&harness, &mut ignored)?;
     run_cold_mix(&harness)?;
     ask_as_redis(&harness)
+}
+
+/// Cached gets and durable puts, on one node and on three.
+fn run_cases(harness: &Harness) -> Result<(), String> {
+    for (nodes, cases) in [(1, ONE_NODE.to_vec()), (3, three_nodes().collect())] {
+        let cluster = harness.cluster(nodes, &[])?;
+        harness.load_generator(&cluster, HOT_KEYS).fill("")?;
+        for case in cases {
+            say(&format!("{}, depth {}", case.name, case.depth));
+            let arguments = format!("{} {} {}", arguments_of(case.kind, case.depth), case.arguments(), case.levels());
+            harness.load_generator(&cluster, case.keys).measure(harness.seconds(), &arguments)?;
+        }
+    }
+    Ok(())
+}
+
+/// Gets on a node of two shards, from clients that know the ring and from clients that do not.
+fn ask_two_shards(harness: &Harness) -> Result<(), String> {
+    let cluster = harness.cluster(1, &["--shards=2"])?;
+    let generator = harness.load_generator(&cluster, HOT_KEYS);
+    generator.fill("")?;
+    for depth in DEPTHS {
+        say(&format!("two shards, depth {depth}"));
+        let arguments = format!("--reads 1 -r one --connections 48 --threads 2 --cpus 0,1 --depth {depth}");
+        generator.measure(harness.seconds(), &arguments)?;
+        generator.measure(harness.seconds(), &format!("{arguments} --unrouted"))?;
+    }
+    Ok(())
 }
 
 /// Gets and puts on three nodes whose keys are on the disk: requests that arrive singly, and pipelines.
