@@ -3,30 +3,21 @@
 //! On a shared machine, throughput depends mostly on other tenants. The usual unit is therefore microseconds of server
 //! CPU per operation, over all threads and nodes.
 
-mod baselines;
 mod beside;
 mod big;
 mod case;
-mod clients;
 pub mod exercise;
-mod generator;
 mod harness;
 mod idle;
 mod kills;
 mod memory;
-mod metrics;
-mod python;
 mod registers;
 mod report;
 mod rest;
 mod rondo;
-mod shards;
 mod size;
 mod slo;
 mod standby;
-pub mod storage;
-mod tails;
-mod transfer;
 mod watch;
 
 use std::path::PathBuf;
@@ -60,9 +51,6 @@ pub struct BenchOptions {
     /// `--only slo`, it gets the same load of all keys. With `--only big`, it takes turns in the rows `cost`.
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
-    /// With `--only clients`: the class path of Jedis and its dependencies. Debian has no Redis client for Java.
-    #[arg(long, value_name = "CLASSPATH", requires = "only")]
-    jedis: Option<String>,
     #[command(flatten)]
     resources: ResourceOptions,
     #[command(flatten)]
@@ -78,30 +66,16 @@ pub struct BenchOptions {
 enum Part {
     /// The memory of an idle node and of idle connections, and the CPU of an idle cluster.
     Idle,
-    /// The load generator's peak rate compared with a shard's.
-    Generator,
-    /// The cost of metrics: a scrape, and its effect on requests.
-    Metrics,
     /// The cost of REST compared with the binary protocol.
     Rest,
     /// Registers compared with strict quorums and with etcd.
     Registers,
-    /// The Python client compared with redis-py, both from the `python3` in `PATH`.
-    Python,
-    /// The Go and Java clients compared with Debian's redigo and go-redis, and with `--jedis`.
-    Clients,
-    /// `rondo import` and `rondo export` compared with `rondo-loadgen load`.
-    Transfer,
     /// The delay of events compared with etcd, idle watches, and the rate of a feed.
     Watch,
     /// A standby behind a slow link: its lag, its cost, its first copy and its catching up.
     Standby,
     /// The round trips and bytes of listings, feeds, exports, comparisons and restores at 3, 48 and 192 shards.
     RoundTrips,
-    /// Two shards compared with one.
-    Shards,
-    /// The tail latency of gets during checkpoints and merges.
-    Tails,
     /// Ten minutes at full load while nodes are killed, then a check of every acknowledged write.
     Kills,
     /// Data many times larger than memory, compared with Kvrocks. Needs root, 30 GB of disk and an hour or more.
@@ -117,7 +91,7 @@ enum Part {
 
 /// Builds the optimised binaries, runs every case, prints the report.
 pub fn run(options: &BenchOptions) -> Result<(), String> {
-    let needs_loadgen = !matches!(options.only, Some(Part::Idle | Part::Python | Part::Clients));
+    let needs_loadgen = !matches!(options.only, Some(Part::Idle));
     let programs = Programs::provide(&options.programs, needs_loadgen)?;
     let harness =
         Harness { programs, beside: options.beside.clone(), is_quick: options.quick, case_seconds: options.seconds };
@@ -129,19 +103,12 @@ pub fn run(options: &BenchOptions) -> Result<(), String> {
 
 fn measure(options: &BenchOptions, harness: &Harness, report: &mut Report) -> Result<(), String> {
     match options.only {
-        Some(Part::Generator) => generator::measure(harness, report),
-        Some(Part::Metrics) => metrics::measure(harness, report),
         Some(Part::Rest) => rest::measure(harness, report),
         Some(Part::Idle) => memory::measure(harness, report).and_then(|()| idle::measure(harness, report)),
         Some(Part::Registers) => registers::measure(harness, report),
-        Some(Part::Python) => python::measure(harness, report),
-        Some(Part::Clients) => clients::measure(harness, options.jedis.as_deref(), report),
-        Some(Part::Transfer) => transfer::measure(harness, report),
         Some(Part::Watch) => watch::measure(harness, report),
         Some(Part::RoundTrips) => standby::round_trips::measure(harness, report),
         Some(Part::Standby) => standby::measure(harness, report),
-        Some(Part::Shards) => shards::measure(harness, report),
-        Some(Part::Tails) => tails::measure(harness, report),
         Some(Part::Kills) => kills::measure(harness, report),
         Some(Part::Big) => big::measure(harness, &options.resources, &options.big, report),
         Some(Part::Slo) => slo::measure(harness, &options.resources, &options.slo, report),

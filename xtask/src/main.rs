@@ -9,7 +9,6 @@ mod bench;
 mod ci;
 mod dashboards;
 mod dist;
-mod echo;
 mod grpc;
 mod instructions;
 mod ports;
@@ -36,8 +35,6 @@ enum Chore {
     Dist(dist::DistOptions),
     /// Measure CPU per operation, latency and memory of the shipped binary.
     Bench(Box<bench::BenchOptions>),
-    /// Measure the log: durable puts that share no sync, and the recovery after a crash.
-    BenchStorage(bench::storage::StorageOptions),
     /// Count the instructions of a request, and fail at 3 % above those of the best release (needs valgrind).
     Instructions(instructions::InstructionsOptions),
     /// Generate Grafana's dashboards (JSON) from the pages next to them (TOML).
@@ -47,16 +44,6 @@ enum Chore {
     /// A step of `ci` that is a function of this program.
     #[command(hide = true)]
     Call { step: String },
-    /// The echo server that the benchmark starts as its baseline.
-    #[command(hide = true)]
-    EchoServer {
-        /// Bytes of each request.
-        #[arg(long)]
-        request_bytes: usize,
-        /// Bytes of each answer.
-        #[arg(long)]
-        reply_bytes: usize,
-    },
 }
 
 fn main() -> ExitCode {
@@ -65,11 +52,9 @@ fn main() -> ExitCode {
         Chore::Call { step } => ci::call(&step),
         Chore::Dist(options) => dist::run(&options),
         Chore::Bench(options) => bench::run(&options),
-        Chore::BenchStorage(options) => bench::storage::run(&options),
         Chore::Instructions(options) => instructions::run(&options),
         Chore::Dashboards => dashboards::write(),
         Chore::Grpc => grpc::write(),
-        Chore::EchoServer { request_bytes, reply_bytes } => echo::serve(request_bytes, reply_bytes),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -42,22 +42,9 @@ pub fn cpu_seconds(pid: u32) -> Result<f64, String> {
     Ok(nanos.sum::<u64>() as f64 / 1e9)
 }
 
-/// The steal time so far, in seconds, summed over all virtual cores. 0 on a physical machine.
-pub fn stolen_seconds() -> Result<f64, String> {
-    let text = fs::read_to_string("/proc/stat").map_err(|error| format!("/proc/stat: {error}"))?;
-    // The eighth number of the first line, in hundredths of a second.
-    let ticks = text.split_whitespace().nth(8).and_then(|ticks| ticks.parse::<f64>().ok());
-    ticks.map(|ticks| ticks / 100.0).ok_or_else(|| "/proc/stat has no stolen time".to_owned())
-}
-
 /// Resident memory of process `pid`, in bytes.
 pub fn resident_bytes(pid: u32) -> Result<u64, String> {
     number(pid, "status", "VmRSS:").map(|kib| kib * 1024)
-}
-
-/// The bytes that process `pid` has written to devices so far.
-pub fn written_bytes(pid: u32) -> Result<u64, String> {
-    number(pid, "io", "write_bytes:")
 }
 
 /// Reads the number that follows `name` in `/proc/PID/FILE`.

@@ -39,13 +39,6 @@ impl Server {
         self.process.pid()
     }
 
-    /// Starts this program as an echo server.
-    pub fn echo(sizes: (usize, usize)) -> Result<Server, String> {
-        let (request, reply) = (sizes.0.to_string(), sizes.1.to_string());
-        let program = std::env::current_exe().map_err(|error| error.to_string())?;
-        Server::start(&program, &["echo-server", "--request-bytes", &request, "--reply-bytes", &reply])
-    }
-
     /// Starts a server program that prints its address as its first line.
     pub fn start(program: &Path, arguments: &[&str]) -> Result<Server, String> {
         let mut process = Process::start(Command::new(program).args(arguments).stdout(Stdio::piped()))?;
@@ -57,13 +50,8 @@ impl Server {
         Ok(Server { process, address })
     }
 
-    /// Starts a `redis-server`; `None` if it is not installed. With a directory it syncs each write to its log before
-    /// it replies; otherwise it has no persistence.
-    pub fn redis(durable_in: Option<&Path>) -> Result<Option<Server>, String> {
-        Server::like_redis("redis-server", durable_in)
-    }
-
-    /// Like [`Server::redis`], for another `program` with the same flags.
+    /// Starts Redis or Valkey; `None` if `program` is not installed. With a directory it syncs each write to its log
+    /// before it replies; otherwise it has no persistence.
     pub fn like_redis(program: &str, durable_in: Option<&Path>) -> Result<Option<Server>, String> {
         let address = free_address()?;
         let mut command = Command::new(program);
@@ -365,20 +353,6 @@ impl Cluster {
     /// The client addresses, separated by commas.
     pub fn addresses(&self) -> String {
         self.nodes.iter().map(|node| node.address.to_string()).collect::<Vec<_>>().join(",")
-    }
-
-    /// `/metrics` of the first node.
-    pub fn scrape(&self) -> Result<String, ureq::Error> {
-        http_get(self.admins[0], "/metrics")
-    }
-
-    /// The value of a series in the first node's `/metrics`; NaN if it is missing.
-    pub fn metric(&self, series: &str) -> f64 {
-        // Shards report four times a second.
-        std::thread::sleep(Duration::from_millis(500));
-        let answer = self.scrape().unwrap_or_default();
-        let line = answer.lines().find_map(|line| line.strip_prefix(series));
-        line.and_then(|value| value.trim().parse().ok()).unwrap_or(f64::NAN)
     }
 }
 

@@ -16,8 +16,7 @@ fn python_passes_ruff_and_mypy() {
         let commands =
             [&["ruff", "check", "--no-cache"][..], &["ruff", "format", "--check", "--no-cache"], &["mypy", &cache]];
         for words in commands {
-            // The benchmark of the client imports `redis`.
-            let Some(mut python) = python_with(&format!("{}, redis", words[0])) else { return };
+            let Some(mut python) = python_with(words[0]) else { return };
             succeed(python.arg("-m").args(words).current_dir(format!("{CLIENTS}/{folder}")));
         }
     }

@@ -12,7 +12,7 @@ use super::report::{Figure, Report};
 pub const CONNECTIONS: usize = 50;
 /// The number of keys in the Redis cases: the same as in rondo's cached cases.
 pub const REDIS_KEYS: u64 = 10_000;
-/// The pipeline depths (requests in flight per connection) for which budgets are defined.
+/// The pipeline depths (requests in flight per connection) of the usual cases.
 pub const DEPTHS: [usize; 2] = [1, 16];
 
 /// The load generator's arguments for gets or puts at this pipeline depth.
@@ -26,13 +26,12 @@ pub fn measure_case(
     generator: &LoadGenerator,
     report: &mut Report,
     (name, kind, depth): (&str, &str, usize),
-    budget_micros: Option<f64>,
     arguments: &str,
 ) -> Result<Figure, String> {
     say(&format!("{name}, depth {depth}"));
     let arguments = format!("{} {arguments}", arguments_of(kind, depth));
     let result = generator.measure(harness.seconds(), &arguments)?;
-    let figure = Figure { budget_micros, ..Figure::of_load(name, depth, &result, kind)? };
+    let figure = Figure::of_load(name, depth, &result, kind)?;
     report.add(figure.clone());
     Ok(figure)
 }

@@ -58,7 +58,7 @@ pub fn measure_own(harness: &Harness, report: &mut Report) -> Result<[Figure; 2]
     let mut measure = |name: &str, kind: &str, depth: usize, arguments: &str| -> Result<Figure, String> {
         generator.fill(arguments)?;
         let arguments = format!("{arguments} --connections {CONNECTIONS}");
-        measure_case(harness, &generator, report, (name, kind, depth), None, &arguments)
+        measure_case(harness, &generator, report, (name, kind, depth), &arguments)
     };
     let (quorum, register) = ("--strict -r quorum -w quorum", format!("--keyspace {KEYSPACE}"));
     let quorum_put = measure("put, strict quorum, N=3", "put", 1, quorum)?;

@@ -21,8 +21,6 @@ pub struct Figure {
     pub p50_micros: Option<f64>,
     /// 99th percentile of latency in microseconds, where it was measured.
     pub p99_micros: Option<f64>,
-    /// The budget, in microseconds of CPU per operation.
-    pub budget_micros: Option<f64>,
 }
 
 impl Figure {
@@ -41,7 +39,6 @@ impl Figure {
             operations: result[kind]["done"].as_u64().unwrap_or(0),
             p50_micros: result[kind]["p50_micros"].as_f64(),
             p99_micros: result[kind]["p99_micros"].as_f64(),
-            budget_micros: None,
         })
     }
 }
@@ -115,12 +112,6 @@ impl Report {
         self.notes.push(note.to_owned());
     }
 
-    /// The CPU per operation of the echo at this depth in this run.
-    fn echo_micros(&self, depth: usize) -> Option<f64> {
-        let echo = self.figures.iter().find(|figure| figure.case == "kernel TCP echo" && figure.depth == depth);
-        echo.map(|figure| figure.cpu_micros)
-    }
-
     /// Writes JSON to `file` (`-` is standard output), or the table to standard output.
     pub fn write(&self, file: Option<&Path>) -> Result<(), String> {
         let json = || serde_json::to_string_pretty(self).map_err(|error| error.to_string());
@@ -148,15 +139,12 @@ impl Report {
     }
 
     fn figures(&self) -> String {
-        let numbers = ["depth", "server CPU/op", "x echo", "budget", "operations", "p50", "p99"].map(Column::Right);
+        let numbers = ["depth", "server CPU/op", "operations", "p50", "p99"].map(Column::Right);
         let lines = self.figures.iter().map(|figure| {
-            let ratio = self.echo_micros(figure.depth).filter(|echo| *echo > 0.0).map(|echo| figure.cpu_micros / echo);
             line([
                 figure.case.clone(),
                 figure.depth.to_string(),
                 format!("{:.2} us", figure.cpu_micros),
-                ratio.map_or_else(String::new, |ratio| format!("{ratio:.1}")),
-                micros(figure.budget_micros),
                 figure.operations.to_string(),
                 micros(figure.p50_micros),
                 micros(figure.p99_micros),
@@ -205,16 +193,16 @@ mod tests {
     fn each_kind_of_figure_has_its_table() {
         let mut report = Report::default();
         assert_eq!(report.table(), "");
-        report.add(Figure::of_server("kernel TCP echo", 1, 2.0, 1_000_000));
+        report.add(Figure::of_server("get, REST", 1, 2.0, 1_000_000));
         let standing = |name: &str| Standing { name: name.to_owned(), cpu_micros: 4.0, ours_to_theirs: 0.5 };
         report.add_comparison(Comparison { case: "get", depth: 1, standings: vec![standing("a"), standing("b")] });
         report.add_comparison(Comparison { case: "put", depth: 16, standings: vec![standing("a")] });
         report.add_amount("memory", 20.0, "MiB", Some(64.0));
         report.note("A note.");
         let expected = [
-            "| case | depth | server CPU/op | x echo | budget | operations | p50 | p99 |",
-            "|---|--:|--:|--:|--:|--:|--:|--:|",
-            "| kernel TCP echo | 1 | 2.00 us | 1.0 |  | 1000000 |  |  |",
+            "| case | depth | server CPU/op | operations | p50 | p99 |",
+            "|---|--:|--:|--:|--:|--:|",
+            "| get, REST | 1 | 2.00 us | 1000000 |  |  |",
             "| case | depth | a | b |",
             "|---|--:|--:|--:|",
             "| get | 1 | 4.00 us | 4.00 us (x 0.50) |",

@@ -22,7 +22,7 @@ pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     let arguments = format!("-r one -w one --connections {CONNECTIONS}");
     for (kind, method) in [("get", "GET"), ("put", "PUT")] {
         let case = (&*format!("{kind}, binary protocol"), kind, 1);
-        measure_case(harness, &generator, report, case, None, &arguments)?;
+        measure_case(harness, &generator, report, case, &arguments)?;
         say(&format!("{kind}, REST"));
         let (server, before) = (cluster.http, cpu_seconds(cluster.nodes[0].pid())?);
         let done = converse_on_all(harness.seconds(), move |client, ends| converse(server, method, client, ends))?;

@@ -1,8 +1,6 @@
 //! The main rondo cases: load on one single-shard node, and on three.
 
-use super::case::{CONNECTIONS, DEPTHS, measure_case};
-use super::harness::Harness;
-use super::report::Report;
+use super::case::{CONNECTIONS, DEPTHS};
 
 /// Few enough keys that all of them are cached and a checkpoint sees each once.
 pub const HOT_KEYS: u64 = 10_000;
@@ -20,16 +18,11 @@ pub struct Case {
     level: &'static str,
     pub keys: u64,
     connections: usize,
-    budget_micros: Option<f64>,
 }
 
 impl Case {
     const fn of_one_node(name: &'static str, kind: &'static str, depth: usize, keys: u64) -> Case {
-        Case { name, kind, depth, level: "one", keys, connections: CONNECTIONS, budget_micros: None }
-    }
-
-    const fn with_budget(self, micros: f64) -> Case {
-        Case { budget_micros: Some(micros), ..self }
+        Case { name, kind, depth, level: "one", keys, connections: CONNECTIONS }
     }
 
     /// False if nearly every put writes a new key.
@@ -54,13 +47,13 @@ const PUT_NEW: &str = "put, durable, N=1 W=1, every key new";
 
 /// Cached gets and durable puts on one node of one shard.
 pub const ONE_NODE: [Case; 7] = [
-    Case::of_one_node(GET, "get", 1, HOT_KEYS).with_budget(16.0),
-    Case::of_one_node(GET, "get", 16, HOT_KEYS).with_budget(2.4),
+    Case::of_one_node(GET, "get", 1, HOT_KEYS),
+    Case::of_one_node(GET, "get", 16, HOT_KEYS),
     Case { connections: 1, ..Case::of_one_node("get, cached, R=1, one connection", "get", 1, HOT_KEYS) },
     Case::of_one_node(PUT, "put", 1, HOT_KEYS),
     Case::of_one_node(PUT_NEW, "put", 1, MANY_KEYS),
-    Case::of_one_node(PUT, "put", 16, HOT_KEYS).with_budget(10.0),
-    Case::of_one_node(PUT_NEW, "put", 16, MANY_KEYS).with_budget(10.0),
+    Case::of_one_node(PUT, "put", 16, HOT_KEYS),
+    Case::of_one_node(PUT_NEW, "put", 16, MANY_KEYS),
 ];
 
 /// Quorum gets and puts on three nodes, their CPU added up.
@@ -69,25 +62,4 @@ pub fn three_nodes() -> impl Iterator<Item = Case> {
         [("get, cached, N=3 R=2, three nodes summed", "get"), ("put, durable, N=3 W=2, three nodes summed", "put")];
     let of = |depth, (name, kind)| Case { level: "quorum", ..Case::of_one_node(name, kind, depth, HOT_KEYS) };
     DEPTHS.into_iter().flat_map(move |depth| kinds.map(|kind| of(depth, kind)))
-}
-
-/// Measures all cases, with one fresh cluster per cluster size.
-pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
-    for (nodes, cases) in [(1, ONE_NODE.to_vec()), (3, three_nodes().collect())] {
-        let cluster = harness.cluster(nodes, &[])?;
-        harness.load_generator(&cluster, HOT_KEYS).fill("")?;
-        for case in cases {
-            let arguments = format!("{} {}", case.arguments(), case.levels());
-            let generator = harness.load_generator(&cluster, case.keys).watching(cluster.pids());
-            measure_case(
-                harness,
-                &generator,
-                report,
-                (case.name, case.kind, case.depth),
-                case.budget_micros,
-                &arguments,
-            )?;
-        }
-    }
-    Ok(())
 }

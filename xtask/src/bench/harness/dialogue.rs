@@ -19,10 +19,6 @@ impl Dialogue {
         Ok(Dialogue { process, lines })
     }
 
-    pub fn pid(&self) -> u32 {
-        self.process.pid()
-    }
-
     pub fn ask<T: DeserializeOwned>(&mut self, question: &str) -> Result<T, String> {
         let (input, mut line) = (self.process.0.stdin.as_mut().expect("stdin was asked to be piped"), String::new());
         let talked = writeln!(input, "{question}").and_then(|()| self.lines.read_line(&mut line));

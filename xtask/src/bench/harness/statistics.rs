@@ -1,14 +1,9 @@
 //! Medians and percentiles. Each is one of the samples, never a mean of two.
 
 /// The median; NaN if there are no numbers.
-pub fn median(numbers: Vec<f64>) -> f64 {
-    median_by(numbers, |number| *number).unwrap_or(f64::NAN)
-}
-
-/// The sample whose `figure` is the median.
-pub fn median_by<T: Clone>(mut samples: Vec<T>, figure: impl Fn(&T) -> f64) -> Option<T> {
-    samples.sort_by(|one, other| figure(one).total_cmp(&figure(other)));
-    percentile(&samples, 50)
+pub fn median(mut numbers: Vec<f64>) -> f64 {
+    numbers.sort_by(f64::total_cmp);
+    percentile(&numbers, 50).unwrap_or(f64::NAN)
 }
 
 /// The sample that `percent` of the `sorted` ones precede; `None` if there are none. `percent` is below 100.
