@@ -46,9 +46,8 @@ pub struct BenchOptions {
     /// Measure this part, instead of gets and puts compared with Redis.
     #[arg(long, value_name = "PART")]
     only: Option<Part>,
-    /// The rondo binary of another version: compare each case with it and with Redis, in alternating turns. With
-    /// `--only idle`, the CPU of its idle cluster, measured at the same time, is the budget for this version. With
-    /// `--only slo`, it gets the same load of all keys. With `--only big`, it takes turns in the rows `cost`.
+    /// The rondo binary of another version, which takes turns with this one: in the comparison with Redis, and in the
+    /// rows `quorum` of `--only big`. With `--only idle`, the CPU of its idle cluster is the budget for this version.
     #[arg(long, value_name = "PROGRAM")]
     beside: Option<PathBuf>,
     #[command(flatten)]

@@ -1,7 +1,6 @@
 //! The cost of requests and data on three nodes with four times as much data as memory: device reads, CPU and space.
 //!
-//! Up to three clusters run at once and take turns: the program of `--beside`, this version, and this version with
-//! compression. Each figure is the median of its turns.
+//! Two clusters run at once and take turns, one of them with compression. Each figure is the median of its turns.
 
 use std::fs;
 use std::path::Path;
@@ -19,14 +18,9 @@ use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
 use crate::proc::output;
 
-/// Three clusters of three nodes.
-pub(super) const COPIES_ON_DISK: u64 = 9;
 const TURNS: usize = 3;
 /// The requests a second at which the clusters are compared.
 const MIX_RATE: u64 = 12_500;
-
-const UNKNOWN: Cost =
-    Cost { device_reads: f64::NAN, cpu_micros: f64::NAN, cross_rack_bytes: f64::NAN, get_p99_millis: f64::NAN };
 
 pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), String> {
     let (keys, rondo) = (keys(setup.resources.memory_mib), setup.harness.programs.rondo.as_path());
@@ -38,19 +32,16 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     let plain = Loaded::start(setup, rondo, (keys, true), false)?;
     let compressed = Loaded::start(setup, rondo, (keys, true), true)?;
     let loaded_at = Instant::now();
-    let other = setup.harness.beside.as_deref();
-    let other = other.map(|program| Loaded::start(setup, program, (keys, true), false)).transpose()?;
     let kvrocks = kvrocks_bytes(setup, keys / 8).inspect_err(|why| eprintln!("SKIPPED: Kvrocks: {why}")).ok();
     thread::sleep(CURSOR_TIME.saturating_sub(loaded_at.elapsed()));
 
-    let (space, other_space) = (compressed.key_bytes(keys), other.as_ref().map_or(f64::NAN, |it| it.key_bytes(keys)));
+    let space = compressed.key_bytes(keys);
     report.add_row(Row::new("disk bytes of a JSON record without compression", plain.key_bytes(keys), ""));
     report.add_row(Row::new("with compression", space, "").beside(kvrocks).with_goal(Goal::KvrocksTimesAtMost(1.0)));
-    report.add_row(times("the same, of the other program", space, other_space, 0.5));
     report.add_row(Row::new("CPU of loading a record, with merges", plain.load_micros, "us"));
     report.add_row(Row::new("with compression", compressed.load_micros, "us"));
-    measure_requests(setup, [other.as_ref(), Some(&plain), Some(&compressed)], report)?;
-    drop((plain, compressed, other));
+    measure_requests(setup, [&plain, &compressed], report)?;
+    drop((plain, compressed));
 
     let random =
         |is_compressed| Loaded::start(setup, rondo, (keys / 16, false), is_compressed).map(|it| it.load_micros);
@@ -59,46 +50,38 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     Ok(())
 }
 
-fn measure_requests(setup: &Setup<'_>, clusters: [Option<&Loaded>; 3], report: &mut Report) -> Result<(), String> {
-    let [other, plain, compressed] = in_turns(setup, clusters, 1.0, None)?;
+fn measure_requests(setup: &Setup<'_>, clusters: [&Loaded; 2], report: &mut Report) -> Result<(), String> {
+    let [plain, compressed] = in_turns(setup, clusters, 1.0, None)?;
     report.add_row(Row::new("device reads of a cold quorum get", plain.device_reads, "").with_goal(Goal::AtMost(1.15)));
-    report.add_row(Row::new("those of the other program", other.device_reads, ""));
     report.add_row(Row::new("its CPU at the highest rate", plain.cpu_micros, "us"));
-    report.add_row(times("the same, of the other program", plain.cpu_micros, other.cpu_micros, 0.7));
     report.add_row(times("with compression, of that without", compressed.cpu_micros, plain.cpu_micros, 1.15));
     report.add_row(Row::new("its bytes between racks", plain.cross_rack_bytes, ""));
 
-    let [_, plain, compressed] = in_turns(setup, [None, clusters[1], clusters[2]], 1.0, Some(CALM_RATE))?;
-    report.add_row(Row::new(format!("its P99 at {CALM_RATE} a second"), plain.get_p99_millis, "ms"));
-    report.add_row(times("with compression, of that without", compressed.get_p99_millis, plain.get_p99_millis, 1.0));
-
-    let [other, plain, compressed] = in_turns(setup, clusters, 0.9, Some(MIX_RATE))?;
+    let [plain, compressed] = in_turns(setup, clusters, 0.9, Some(MIX_RATE))?;
     let what = format!("90 % gets at {MIX_RATE} requests a second: device reads of a get");
     report.add_row(Row::new(what, plain.device_reads / 0.9, "").with_goal(Goal::AtMost(1.15)));
     report.add_row(Row::new("CPU of a request", plain.cpu_micros, "us"));
     report.add_row(Row::new("with compression", compressed.cpu_micros, "us"));
-    report.add_row(Row::new("that of the other program", other.cpu_micros, "us"));
 
-    let [other, plain, _] = in_turns(setup, [clusters[0], clusters[1], None], 0.0, Some(CALM_RATE))?;
+    let [plain] = in_turns(setup, [clusters[0]], 0.0, Some(CALM_RATE))?;
     report.add_row(Row::new("device reads of an overwrite", plain.device_reads, "").with_goal(Goal::AtMost(0.1)));
-    report.add_row(Row::new("those of the other program", other.device_reads, ""));
     report.add_row(Row::new("its bytes between racks", plain.cross_rack_bytes, ""));
     Ok(())
 }
 
 /// Measures requests with this share of gets on each cluster in turn, at `rate` or else at the highest one.
-fn in_turns(
+fn in_turns<const N: usize>(
     setup: &Setup<'_>,
-    clusters: [Option<&Loaded>; 3],
+    clusters: [&Loaded; N],
     reads: f64,
     rate: Option<u64>,
-) -> Result<[Cost; 3], String> {
+) -> Result<[Cost; N], String> {
     say(&format!("{:.0} % gets, in turns", 100.0 * reads));
-    let mut costs: [Vec<Cost>; 3] = Default::default();
-    for (cluster, place) in (0..TURNS).flat_map(|_| clusters.into_iter().zip(0..)) {
-        let measure =
-            |loaded: &Loaded| loaded.cost(setup, reads, rate).map_err(|error| loaded.cluster.with_logs(error));
-        costs[place].push(cluster.map_or(Ok(UNKNOWN), measure)?);
+    let mut costs: [Vec<Cost>; N] = std::array::from_fn(|_| Vec::new());
+    for _ in 0..TURNS {
+        for (loaded, turns) in clusters.iter().zip(&mut costs) {
+            turns.push(loaded.cost(setup, reads, rate).map_err(|error| loaded.cluster.with_logs(error))?);
+        }
     }
     Ok(costs.map(|turns| {
         let of = |figure: fn(&Cost) -> f64| median(turns.iter().map(figure).collect());

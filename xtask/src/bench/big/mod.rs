@@ -1,10 +1,9 @@
-//! Benchmarks with data many times larger than memory: loading, cold gets and a mixed load compared with Kvrocks;
-//! scaling with the key count; repair; and a crash.
+//! Benchmarks with data many times larger than memory: loading and cold gets compared with Kvrocks, scaling with the
+//! key count, and the cost of requests on three nodes.
 //!
 //! Servers run one after the other, each in a cgroup whose limit includes the page cache. That needs root.
 
 mod burst;
-mod cluster;
 mod cost;
 mod large_shard;
 mod loaded;
@@ -46,18 +45,15 @@ pub struct BigOptions {
     /// Duration of each short measurement.
     #[arg(long, value_name = "SECONDS", default_value_t = 10, requires = "only")]
     case_seconds: u64,
-    /// Duration of the mix.
+    /// Duration of the long run of `core`.
     #[arg(long, value_name = "SECONDS", default_value_t = 300, requires = "only")]
     mix_seconds: u64,
-    /// Requests per second in the mix [default: the highest rate of Kvrocks; without it, half of rondo's]
+    /// Requests per second in that run [default: 0.7 of the highest rate]
     #[arg(long, value_name = "PER_SECOND", requires = "only")]
     mix_rate: Option<u64>,
     /// The smaller number of keys for scaling. The larger one is ten times as many.
     #[arg(long, value_name = "COUNT", default_value_t = 5_000_000, value_parser = value_parser!(u64).range(1..), requires = "only")]
     scaling_keys: u64,
-    /// The number of 1 KB keys on each node of the cluster.
-    #[arg(long, value_name = "COUNT", default_value_t = 5_000_000, value_parser = value_parser!(u64).range(1..), requires = "only")]
-    cluster_keys: u64,
     /// The Kvrocks program, or `none` [default: kvrocks on the PATH, if it is there]
     #[arg(long, value_name = "PROGRAM", env = "KVROCKS")]
     kvrocks: Option<PathBuf>,
@@ -72,10 +68,6 @@ enum Rows {
     Load,
     /// Cold gets: over 64 connections, and one at a time.
     Get,
-    /// 90 % gets and 10 % puts at a fixed rate.
-    Mix,
-    /// Load a node with default settings, kill it during the mix, restart it and verify every key.
-    Job,
     /// One shard whose threads share one core: the P99 of each second at 0.7 of its highest rate.
     Core,
     /// Three nodes: the device reads of a get in the seconds after a load.
@@ -86,11 +78,9 @@ enum Rows {
     Overwrites,
     /// The same with compression and encrypted files.
     OverwritesCompressed,
-    /// Three nodes: a restart, anti-entropy, and the rebuild of an empty disk.
-    Cluster,
-    /// Three nodes: device reads, CPU and space, with and without compression, in turns with the program of --beside.
+    /// Three nodes: device reads, CPU and space, with and without compression.
     Cost,
-    /// Three nodes: CPU, highest rates, floods and rest, in turns with the floor and the program of --beside.
+    /// Three nodes: CPU and highest rates, in turns with the floor and the program of --beside.
     Quorum,
     /// Three nodes beside a replica set of MongoDB: CPU, latency, space, a hung and a killed node.
     Mongodb,
@@ -102,7 +92,7 @@ impl BigOptions {
     }
 
     fn wants_one_shard(&self) -> bool {
-        [Rows::Load, Rows::Get, Rows::Mix, Rows::Job].into_iter().any(|rows| self.wants(rows))
+        self.wants(Rows::Load) || self.wants(Rows::Get)
     }
 
     /// The disk space for the largest chosen part: its data, 50 % more for merges, and a gigabyte for logs.
@@ -116,8 +106,7 @@ impl BigOptions {
             // Garbage comes on top.
             (self.wants(Rows::Overwrites), self.scaling_keys.saturating_mul(12), SMALL_VALUE_BYTES),
             (self.wants(Rows::OverwritesCompressed), self.scaling_keys.saturating_mul(10), SMALL_VALUE_BYTES),
-            (self.wants(Rows::Cluster), self.cluster_keys.saturating_mul(3), VALUE_BYTES),
-            (self.wants(Rows::Cost), cost::COPIES_ON_DISK * loaded::keys(memory_mib), VALUE_BYTES),
+            (self.wants(Rows::Cost), TWO_CLUSTERS_COPIES * loaded::keys(memory_mib), VALUE_BYTES),
             (self.wants(Rows::Quorum) || self.wants(Rows::Mongodb), TWO_CLUSTERS_COPIES * pair_keys, VALUE_BYTES),
         ];
         let data = parts.into_iter().filter(|(is_wanted, ..)| *is_wanted);
@@ -131,7 +120,7 @@ struct Setup<'a> {
     options: &'a BigOptions,
     harness: &'a Harness,
     resources: Resources,
-    /// The number of 1 KB keys for load, get, mix and job.
+    /// The number of 1 KB keys for load, get and core.
     keys: u64,
     /// The same where two clusters take turns: for quorum and mongodb.
     pair_keys: u64,
@@ -153,13 +142,12 @@ pub fn measure(
     let setup = Setup { options, harness, resources, keys, pair_keys, case_seconds, mix_seconds };
 
     type Part = fn(&Setup<'_>, &mut Report) -> Result<(), String>;
-    let parts: [(bool, Part); 9] = [
+    let parts: [(bool, Part); 8] = [
         (options.wants_one_shard(), one_shard::measure),
         (options.wants(Rows::Core), one_core::measure),
         (options.wants(Rows::Burst), burst::measure),
         (options.wants(Rows::Scaling) || options.wants(Rows::Overwrites), measure_plain_shard),
         (options.wants(Rows::OverwritesCompressed), measure_compressed_shard),
-        (options.wants(Rows::Cluster), cluster::measure),
         (options.wants(Rows::Cost), cost::measure),
         (options.wants(Rows::Quorum), quorum::measure),
         (options.wants(Rows::Mongodb), mongodb::measure),

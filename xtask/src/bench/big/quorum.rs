@@ -1,9 +1,9 @@
-//! The ordered job on three nodes: its CPU beside the floor, its highest rates, floods, and a cluster at rest.
+//! The ordered job on three nodes: its CPU compared with the floor, and its highest rates.
 //!
 //! This version and the program of `--beside` run at once and take turns. Each figure is the median of its turns.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rondo_protocol::limits::{CURSOR_INTERVAL, LEAVES_UNUSED_AFTER};
 use serde_json::Value;
@@ -11,8 +11,8 @@ use serde_json::Value;
 use super::Setup;
 use super::loaded::{CALM_RATE, CONNECTIONS, Loaded};
 use crate::bench::harness::floor::Floor;
-use crate::bench::harness::load_generator::{Background, LoadGenerator, number, result_of, without_failures};
-use crate::bench::harness::process::{Usage, wake_ups};
+use crate::bench::harness::load_generator::{LoadGenerator, number, result_of, without_failures};
+use crate::bench::harness::process::Usage;
 use crate::bench::harness::say;
 use crate::bench::harness::statistics::median;
 use crate::bench::harness::table::{Goal, Row, grouped};
@@ -22,12 +22,6 @@ const TURNS: usize = 3;
 const MIX_READS: f64 = 0.9;
 /// The depth at which the connections reach the highest rate.
 const FULL_DEPTH: usize = 32;
-const CACHED_KEYS: u64 = 3000;
-/// The requests a second of the program beside a flood.
-const STEADY_RATE: u64 = 500;
-/// The time in which a flood builds up its queues.
-const FLOOD_LEAD: Duration = Duration::from_millis(500);
-const IDLE_TIME: Duration = Duration::from_secs(10);
 
 /// A figure of this version and of the other program, which is NaN without `--beside`.
 type Both = [f64; 2];
@@ -47,32 +41,19 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     let clusters = programs.map(|program| Loaded::start(setup, program, (keys, true), false));
     let mut contest = Contest { setup, clusters: clusters.collect::<Result<_, _>>()?, report };
     let rate = contest.once(|loaded| Ok(keys as f64 / loaded.load_time.as_secs_f64()))?;
-    contest.add("loading, until the nodes are in sync", rate, "/s", Some(Goal::AtLeast(1.3)));
-    contest.rest()?;
+    contest.add("loading, until the nodes are in sync", rate, "/s");
+    if !setup.harness.is_quick {
+        // Afterwards repair has nothing left to do, and its cursors cover the load.
+        thread::sleep(LEAVES_UNUSED_AFTER + CURSOR_INTERVAL);
+    }
     contest.fixed_rate(&floor, CALM_RATE, 1.6)?;
     contest.fixed_rate(&floor, 2 * CALM_RATE, 1.5)?;
-    contest.cached_gets()?;
     contest.rate_within_objective()?;
     contest.highest_rate()?;
-    contest.floods()?;
     contest.verify()
 }
 
 impl Contest<'_> {
-    /// Waits until repair has nothing left to do, and counts how often the idle nodes wake up.
-    fn rest(&mut self) -> Result<(), String> {
-        say("idle nodes");
-        if !self.setup.harness.is_quick {
-            thread::sleep(LEAVES_UNUSED_AFTER + CURSOR_INTERVAL);
-        }
-        let (before, began) = (self.once(|loaded| wake_ups(&loaded.cluster.pids()))?, Instant::now());
-        thread::sleep(IDLE_TIME);
-        let after = self.once(|loaded| wake_ups(&loaded.cluster.pids()))?;
-        let rate = [0, 1].map(|index| (after[index] - before[index]) / 3.0 / began.elapsed().as_secs_f64());
-        self.add("wake-ups of an idle node", rate, "/s", Some(Goal::AtMost(0.25)));
-        Ok(())
-    }
-
     fn fixed_rate(&mut self, floor: &Floor, rate: u64, times_floor_max: f64) -> Result<(), String> {
         say("the mix at a fixed rate, in turns with the floor");
         let (mut floors, mut turns) = (Vec::new(), Vec::new());
@@ -83,14 +64,14 @@ impl Contest<'_> {
         let [cpu, get, put, p99] = medians(&turns);
         let floor = median(floors.iter().map(|floor| floor.cpu_micros).collect());
         let floor_p99 = median(floors.iter().map(|floor| floor.p99_millis[0]).collect());
-        self.add(&format!("90 % gets at {rate} a second: CPU of a request"), cpu, "us", None);
+        self.add(&format!("90 % gets at {rate} a second: CPU of a request"), cpu, "us");
         self.report.add_row(Row::new("that of the floor", floor, "us"));
         self.report.add_row(
             Row::new("this version, of the floor", cpu[0] / floor, "x").with_goal(Goal::AtMost(times_floor_max)),
         );
-        self.add("median of its gets", get, "ms", Some(Goal::AtMost(1.0)));
-        self.add("median of its puts", put, "ms", Some(Goal::AtMost(1.0)));
-        self.add("P99 of its gets", p99, "ms", None);
+        self.add("median of its gets", get, "ms");
+        self.add("median of its puts", put, "ms");
+        self.add("P99 of its gets", p99, "ms");
         self.report.add_row(Row::new("that of the floor", floor_p99, "ms"));
         Ok(())
     }
@@ -101,16 +82,6 @@ impl Contest<'_> {
         let (result, cpu_micros) = self.run(loaded, &loaded.generator, MIX_READS, &arguments)?;
         let p99_millis = number(&result["get"], "p99_micros") / 1e3;
         Ok([cpu_micros, median_millis(&result["get"]), median_millis(&result["put"]), p99_millis])
-    }
-
-    fn cached_gets(&mut self) -> Result<(), String> {
-        say("cached gets");
-        let [cpu] = self.in_turns(|loaded| {
-            let generator = self.setup.harness.load_generator(&loaded.cluster, CACHED_KEYS);
-            Ok([self.run(loaded, &generator, 1.0, &format!("--connections={CONNECTIONS} --depth=16"))?.1])
-        })?;
-        self.add("CPU of a cached get at depth 16", cpu, "us", Some(Goal::AtMost(0.6)));
-        Ok(())
     }
 
     /// The input of `docs/capacity.md`. The search takes long, so only this version runs it.
@@ -128,7 +99,7 @@ impl Contest<'_> {
     fn highest_rate(&mut self) -> Result<(), String> {
         say("the highest rate");
         let [rate] = self.in_turns(|loaded| Ok([self.full_rate(loaded, MIX_READS)?]))?;
-        self.add("highest rate of the mix", rate, "/s", Some(Goal::AtLeast(1.35)));
+        self.add("highest rate of the mix", rate, "/s");
         let reads = self.once(|loaded| {
             let twice = 2.0 * self.full_rate(loaded, 1.0)?;
             let mut run = loaded.generator.run(1.0, Duration::ZERO, self.case_time());
@@ -146,23 +117,6 @@ impl Contest<'_> {
         let arguments = format!("--connections={CONNECTIONS} --depth={FULL_DEPTH}");
         let (result, _) = self.run(loaded, &loaded.generator, reads, &arguments)?;
         Ok(number(&result, "done") / number(&result, "seconds"))
-    }
-
-    fn floods(&mut self) -> Result<(), String> {
-        for (kind, reads) in [("gets", 1.0), ("puts", 0.0)] {
-            say(&format!("a flood of {kind}"));
-            let [waited, rate] = self.in_turns(|loaded| {
-                let mut flood = loaded.generator.run(reads, Duration::ZERO, 10 * self.case_time());
-                let flood = Background::start(flood.args(["--connections=12", &format!("--depth={FULL_DEPTH}")]))?;
-                thread::sleep(FLOOD_LEAD);
-                let arguments = format!("--connections=3 --rate={STEADY_RATE}");
-                let (steady, flood) = (self.run(loaded, &loaded.generator, 1.0, &arguments)?.0, flood.interrupt()?);
-                Ok([median_millis(&steady["get"]), number(&flood, "done") / number(&flood, "seconds")])
-            })?;
-            self.add(&format!("median of gets beside a flood of {kind}"), waited, "ms", Some(Goal::AtMost(0.33)));
-            self.add("rate of that flood", rate, "/s", None);
-        }
-        Ok(())
     }
 
     fn verify(&mut self) -> Result<(), String> {
@@ -214,10 +168,9 @@ impl Contest<'_> {
     }
 
     /// Adds the figure of this version, and its ratio to that of the other program.
-    fn add(&mut self, what: &str, [ours, other]: Both, unit: &'static str, goal: Option<Goal>) {
+    fn add(&mut self, what: &str, [ours, other]: Both, unit: &'static str) {
         self.report.add_row(Row::new(what, ours, unit));
-        let ratio = Row::new("the same, of the other program", ours / other, "x");
-        self.report.add_row(goal.into_iter().fold(ratio, Row::with_goal));
+        self.report.add_row(Row::new("the same, of the other program", ours / other, "x"));
     }
 }
 

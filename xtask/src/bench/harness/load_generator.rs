@@ -115,13 +115,6 @@ impl LoadGenerator {
         Ok(number(&result_of(search.args(arguments.split_whitespace()))?, "peak_per_second"))
     }
 
-    /// Runs a closed loop that survives a restart of the server, and records its writes in `record`.
-    pub fn recorded(&self, reads: f64, connections: usize, seconds: u64, record: &Path) -> Result<Value, String> {
-        result_of(
-            self.timed(reads, connections, seconds).args(["--depth=1", "--retry-for=120s", "--record"]).arg(record),
-        )
-    }
-
     /// Checks that all keys hold an intact value, or that the keys of `record` hold their last acknowledged write.
     pub fn verify(&self, record: Option<&Path>) -> Result<Value, String> {
         let mut command = self.command("verify");

@@ -59,17 +59,6 @@ pub fn device_reads(directory: &Path) -> f64 {
     reads().unwrap_or(f64::NAN)
 }
 
-/// How often the living threads of these processes have been given a core.
-pub fn wake_ups(pids: &[u32]) -> Result<f64, String> {
-    let mut sum = 0.0;
-    for pid in pids {
-        let threads = fs::read_dir(format!("/proc/{pid}/task")).map_err(|_| "the server has ended")?;
-        let stats = threads.flatten().filter_map(|thread| fs::read_to_string(thread.path().join("schedstat")).ok());
-        sum += stats.filter_map(|stat| stat.split_whitespace().nth(2)?.parse::<f64>().ok()).sum::<f64>();
-    }
-    Ok(sum)
-}
-
 /// Waits until the processes have stopped using CPU and writing for `quiet_for`. Returns the time at which they were last busy.
 pub fn settle(pids: &[u32], quiet_for: Duration, limit: Duration) -> Result<Instant, String> {
     let began = Instant::now();

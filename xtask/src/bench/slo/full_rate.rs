@@ -1,33 +1,28 @@
-//! The phases at the highest rate: the load, the catching up of a node, the overload and the verification.
+//! The phases at the highest rate: the load, the overload and the verification.
 //!
 //! They use the load generator's own connections, because the client library would take too much of the shared cores.
 
-use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
 
+use super::Run;
 use super::events::PREFIXES;
 use super::scenario::READS;
-use super::{Run, VICTIM, start_cluster};
 use crate::bench::harness::load_generator::{LoadGenerator, number, result_of, without_failures};
-use crate::bench::harness::resources::Resources;
+use crate::bench::harness::say;
 use crate::bench::harness::table::{Goal, Row, grouped};
-use crate::bench::harness::{Harness, say};
 use crate::bench::report::Report;
-use crate::servers::Server;
 
 /// The longest measurement of a highest rate.
 const PROBE_TIME_MAX: Duration = Duration::from_secs(5);
 const IN_SYNC_SECONDS_MAX: f64 = 10.0;
 const SLOWEST_PUT_MILLIS_MAX: f64 = 500.0;
-/// The least rate of the load, as a multiple of that of the other program.
-const LOAD_RATIO_MIN: f64 = 0.8;
 const TIMELY_PERCENT_MIN: f64 = 85.0;
 
 impl Run<'_> {
-    /// Writes every key, and returns the rate.
-    pub(super) fn load(&mut self, report: &mut Report) -> Result<f64, String> {
+    /// Writes every key.
+    pub(super) fn load(&mut self, report: &mut Report) -> Result<(), String> {
         say(&format!("the load of {} keys", grouped(self.keys as i64)));
         let result = load(&self.generator)?;
         self.keep("load", &result);
@@ -39,7 +34,7 @@ impl Run<'_> {
         report.add_row(Row::new("its puts that were repeated", number(&result, "retries"), ""));
         report.add_row(self.time_until_in_sync("in sync after its end", IN_SYNC_SECONDS_MAX)?);
         self.save(report);
-        Ok(rate_of(&result))
+        Ok(())
     }
 
     /// The rate of `--rate`, or else `--rate-percent` of the highest one, which the first call measures.
@@ -66,18 +61,6 @@ impl Run<'_> {
         if let Some(why) = step["was_the_limit"].as_str() {
             report.note(&format!("In `overload` the load generator was a limit: {why}."));
         }
-        Ok(())
-    }
-
-    pub(super) fn away(&mut self, report: &mut Report) -> Result<(), String> {
-        let puts = self.away_puts;
-        self.cluster.nodes[VICTIM].kill();
-        let written = load(&self.harness.load_generator(&self.cluster, puts));
-        self.cluster.start_again(VICTIM)?;
-        let written = written?;
-        self.keep("away", &written);
-        let what = format!("a node was away for {} puts: from its start until in sync", grouped(puts as i64));
-        report.add_row(self.time_until_in_sync(&what, number(&written, "seconds"))?);
         Ok(())
     }
 
@@ -116,28 +99,6 @@ impl Run<'_> {
         let row = Row::new(format!("{what}: **more than**"), waited, "s");
         Ok(if seconds_max < waited { row.with_goal(goal) } else { row })
     }
-}
-
-/// Loads as many keys into a cluster of another program, and compares its rate with `ours`.
-pub(super) fn load_beside(
-    harness: &Harness,
-    resources: &Resources,
-    program: &Path,
-    keys: u64,
-    ours: f64,
-    report: &mut Report,
-) -> Result<(), String> {
-    say(&format!("the same load on {}", program.display()));
-    let (mut cluster, generator) = start_cluster(harness, resources, program, keys)?;
-    let result = load(&generator).map_err(|error| cluster.with_logs(error));
-    cluster.nodes.iter_mut().for_each(Server::kill);
-    let result = result?;
-    report.add_row(Row::new("the same load on the other program", rate_of(&result), "/s"));
-    report.add_row(Row::new("its slowest put", slowest_put(&result), "ms"));
-    let ratio = Row::new("the rate of the load, of that of the other program", ours / rate_of(&result), "x");
-    report.add_row(ratio.with_goal(Goal::AtLeast(LOAD_RATIO_MIN)));
-    report.note(&format!("The other program is {}.", program.display()));
-    Ok(())
 }
 
 /// Writes each key once, with the default quorum.

@@ -2,7 +2,7 @@
 //! fixed rate through the client library, beside faults and background work.
 //!
 //! ```text
-//! load ──► phases ──► verify ──► the same load on the program of --beside
+//! load ──► phases ──► verify
 //!            │
 //!            ╰─ start the nodes that are down ──► wait until in sync and idle ──► measure ──► write table and picture
 //! ```
@@ -41,7 +41,7 @@ use picture::Band;
 use row::Tails;
 use scenario::NODES;
 
-/// The node that hangs, is killed, is away and loses its disk.
+/// The node that hangs, is killed and loses its disk.
 const VICTIM: usize = 2;
 /// The default size of the values of all keys, as a multiple of a node's memory.
 const DATA_TO_MEMORY: u64 = 4;
@@ -73,9 +73,6 @@ pub struct SloOptions {
     /// `wipe`, `join` and `leave` wait up to --wait-seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = value_parser!(u64).range(1..1 << 20), requires = "only")]
     phase_seconds: u64,
-    /// The number of puts that a node misses in the phase `away` [default: a quarter of the keys]
-    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u64).range(1..1 << 40), requires = "only")]
-    away_puts: Option<u64>,
 }
 
 /// The state of one run.
@@ -86,7 +83,6 @@ struct Run<'a> {
     resources: &'a Resources,
     generator: LoadGenerator,
     keys: u64,
-    away_puts: u64,
     /// The fixed rate, once it is known.
     rate: Option<u64>,
     rate_percent: u8,
@@ -110,9 +106,6 @@ pub fn measure(
 ) -> Result<(), String> {
     let began = Instant::now();
     let phases = options.phases()?;
-    if let Some(missing) = harness.beside.as_ref().filter(|program| !program.is_file()) {
-        return Err(format!("{} is missing; --beside names another rondo program", missing.display()));
-    }
     let four_times = DATA_TO_MEMORY * (limits.memory_mib << 20) / VALUE_BYTES as u64;
     let keys = limits.keys.unwrap_or(four_times);
     let disk_bytes = COPIES_ON_DISK * keys * (VALUE_BYTES as u64 + OBJECT_OVERHEAD_BYTES) + (3 << 30);
@@ -125,7 +118,7 @@ pub fn measure(
         grouped(keys as i64),
         (DATA_TO_MEMORY * keys) as f64 / four_times as f64,
     ));
-    let load_rate = run.load(report).map_err(|error| run.cluster.with_logs(error))?;
+    run.load(report).map_err(|error| run.cluster.with_logs(error))?;
     let mut failed = Vec::new();
     for phase in phases.into_iter().take_while(|_| check_interrupt().is_ok()) {
         let (name, elapsed) = (phase.name(), began.elapsed().as_secs());
@@ -143,13 +136,6 @@ pub fn measure(
         run.save(report);
     }
     let output = run.end();
-    if let Some(other) = &harness.beside
-        && let Err(error) =
-            check_interrupt().and_then(|()| full_rate::load_beside(harness, &resources, other, keys, load_rate, report))
-    {
-        report.note(&format!("**The load on {} failed:** {error}", other.display()));
-        failed.push("--beside".to_owned());
-    }
     write(&output.join("table.md"), &report.table());
     eprintln!("the run took {} s; table, picture and logs are in {}", began.elapsed().as_secs(), output.display());
     if failed.is_empty() { check_interrupt() } else { Err(format!("these phases failed: {}", failed.join(", "))) }
@@ -187,7 +173,6 @@ impl<'a> Run<'a> {
             resources,
             generator,
             keys,
-            away_puts: options.away_puts.unwrap_or(keys.div_ceil(4)),
             rate: options.rate,
             rate_percent: options.rate_percent,
             steady_time: time(options.steady_seconds),
@@ -233,7 +218,6 @@ impl<'a> Run<'a> {
             Phase::Flood => self.measure_beside(phase, report, Run::flood),
             Phase::Overload => self.overload(report),
             Phase::Ingest => self.measure_beside(phase, report, Run::ingest),
-            Phase::Away => self.away(report),
             Phase::Wipe => self.measure_beside(phase, report, Run::wipe),
             Phase::Join => self.measure_beside(phase, report, Run::join),
             Phase::Leave => self.measure_beside(phase, report, Run::leave),

@@ -26,8 +26,6 @@ pub enum Phase {
     Overload,
     /// Another client loads new keys.
     Ingest,
-    /// A node is away during many puts, and catches up.
-    Away,
     /// A node is wiped and refilled.
     Wipe,
     /// A fourth node joins.
