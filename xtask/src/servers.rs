@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use core_affinity::CoreId;
 use rondo_test_common::launcher::{Log, Process, wait_until};
+use rondo_test_common::node::{is_in_sync, is_ready, series_in, serve_arguments};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -165,6 +166,8 @@ pub struct Cluster {
     /// The flags passed to all nodes.
     flags: Vec<String>,
     admins: Vec<SocketAddr>,
+    /// The peer address of the first node.
+    seed: SocketAddr,
     /// The HTTP address of the first node.
     pub http: SocketAddr,
     /// The parent of the data directories: `nI` is the directory of node I.
@@ -196,16 +199,15 @@ impl Cluster {
         options: ClusterOptions,
     ) -> Result<Cluster, String> {
         let directory = TempDir::with_prefix("rondo-bench-").map_err(|error| error.to_string())?;
+        let peers = (0..count).map(|_| free_address()).collect::<Result<Vec<_>, _>>()?;
         let http = free_address()?;
+        let seed = peers[0];
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let (nodes, groups, commands, admins) = Default::default();
         let program = program.to_owned();
-        let mut cluster = Cluster { nodes, groups, options, program, commands, flags, admins, http, directory };
-        let peers = (0..count).map(|_| free_address()).collect::<Result<Vec<_>, _>>()?;
-        // A single node has an empty join list and forms its own cluster.
-        let join: Vec<String> = peers.iter().filter(|_| 1 < count).map(SocketAddr::to_string).collect();
+        let mut cluster = Cluster { nodes, groups, options, program, commands, flags, admins, seed, http, directory };
         for peer in &peers {
-            cluster.add(*peer, &join)?;
+            cluster.add(*peer, &peers)?;
         }
         if 1 < count {
             let order = || agent().post(format!("http://{}/admin/cluster/init", cluster.admins[0])).send_empty();
@@ -217,13 +219,11 @@ impl Cluster {
 
     /// Starts another node and joins it to the cluster. It owns no keys yet.
     pub fn join(&mut self) -> Result<(), String> {
-        let first = &self.commands[0];
-        let peer = first.get_args().find_map(|flag| flag.to_str()?.strip_prefix("--peer-listen=").map(str::to_owned));
-        self.add(free_address()?, &[peer.ok_or("a node is told where it takes its peers")?])?;
+        self.add(free_address()?, &[self.seed])?;
         self.wait_until_ready()
     }
 
-    fn add(&mut self, peer: SocketAddr, join: &[String]) -> Result<(), String> {
+    fn add(&mut self, peer: SocketAddr, join: &[SocketAddr]) -> Result<(), String> {
         let (index, client, admin) = (self.nodes.len(), free_address()?, free_address()?);
         // Assign cores explicitly; by default every node would use the first ones.
         let core = index % thread::available_parallelism().map_or(1, NonZeroUsize::get);
@@ -236,16 +236,9 @@ impl Cluster {
         let advertised = advertised.map_err(|error| format!("no route to {peer}: {error}"))?;
         let for_clients = self.options.client_route.as_ref().map(|route| route(client)).transpose();
         let for_clients = for_clients.map_err(|error| format!("no route to {client}: {error}"))?;
+        let http = if index == 0 { self.http } else { free_address()? };
         command
-            .args(["serve", &format!("--name=n{index}"), &format!("--rack=r{index}")])
-            .args((!join.is_empty()).then(|| format!("--join={}", join.join(","))))
-            .arg(format!("--data={}", self.data_of(index).display()))
-            .args([
-                format!("--listen={client}"),
-                format!("--peer-listen={peer}"),
-                format!("--admin-listen={admin}"),
-                format!("--http-listen={}", if index == 0 { self.http } else { free_address()? }),
-            ])
+            .args(serve_arguments(index, &self.data_of(index), [client, peer, admin, http], join))
             .args(advertised.map(|address| format!("--peer-advertise={address}")))
             .args(for_clients.map(|address| format!("--advertise={address}")))
             .args(match self.flags.iter().any(|flag| flag.starts_with("--shards=")) {
@@ -319,7 +312,6 @@ impl Cluster {
 
     /// Whether all nodes report being in sync.
     pub fn is_in_sync(&self) -> bool {
-        let is_in_sync = |admin| http_get(admin, "/health/in-sync").is_ok_and(|answer| answer == "in sync\n");
         self.admins.iter().all(|admin| is_in_sync(*admin))
     }
 
@@ -331,7 +323,6 @@ impl Cluster {
     }
 
     fn wait_until_ready(&self) -> Result<(), String> {
-        let is_ready = |admin| http_get(admin, "/health/ready").is_ok_and(|answer| answer == "ready\n");
         let all = self.admins.iter().try_for_each(|admin| wait_for("rondo", || is_ready(*admin)));
         all.map_err(|error| self.with_logs(error))
     }
@@ -372,9 +363,7 @@ pub fn http_get(admin: SocketAddr, path: &str) -> Result<String, ureq::Error> {
 
 /// The values of a metric of the node at `admin`, one for each set of labels.
 pub fn series(admin: SocketAddr, name: &str) -> Vec<f64> {
-    let text = http_get(admin, "/metrics").unwrap_or_default();
-    let lines = text.lines().filter_map(|line| line.strip_prefix(name)).filter(|rest| rest.starts_with([' ', '{']));
-    lines.filter_map(|rest| rest.rsplit(' ').next()?.parse().ok()).collect()
+    series_in(&http_get(admin, "/metrics").unwrap_or_default(), name)
 }
 
 fn agent() -> ureq::Agent {

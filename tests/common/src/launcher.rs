@@ -1,7 +1,4 @@
 //! Starts servers and other child processes, keeps their logs, waits for them, signals them and kills them on drop.
-//!
-//! The end-to-end tests, the fault lab and the benchmarks share it. Each of them chooses its own commands, time limits
-//! and conditions of readiness.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read};

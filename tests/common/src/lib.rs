@@ -1,10 +1,11 @@
-//! Support that the tests of several crates share. The fault lab and the benchmarks use [`launcher`] too. Code that
-//! starts the `rondo` binary for a test is in `tests/e2e/support`.
+//! Support that the tests of several crates share. The fault lab and the benchmarks use [`launcher`] and [`node`] too.
+//! The clusters of the end-to-end tests are in `tests/e2e/support`.
 
 mod ask;
 mod background_reads;
 pub mod eavesdrop;
 pub mod launcher;
+pub mod node;
 pub mod prometheus;
 pub mod question;
 pub mod raw;

@@ -5,6 +5,7 @@ use std::process::Output;
 use std::time::{Duration, Instant};
 
 use rondo_client::blocking::Client;
+use rondo_test_common::node::{node_addresses, serve_arguments};
 use rondo_test_common::{eventually, http};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -90,11 +91,8 @@ impl TestCluster {
     pub fn lay_out_at(hosts: &[Ipv4Addr], shards: usize) -> TestCluster {
         let directory = TempDir::new().expect("a temporary directory");
         let count = hosts.len();
-        let addresses = |index: usize| {
-            let port = 7600 + 10 * index as u16;
-            [port, port + 1, port + 2, port + 3, port + 4].map(|port| SocketAddr::from((hosts[index], port)))
-        };
-        let join: Vec<String> = (0..count).map(|index| addresses(index)[1].to_string()).collect();
+        let addresses = |index: usize| node_addresses(hosts[index], index);
+        let join: Vec<SocketAddr> = (0..count).map(|index| addresses(index)[1]).collect();
         let config = directory.path().join("keyspaces.toml");
         let ring = if 1 < count { small_ring() } else { String::new() };
         std::fs::write(&config, ring + MODEST + "[[keyspace]]\nname = \"carts\"\npolicy = \"siblings\"\n")
@@ -102,23 +100,14 @@ impl TestCluster {
         let nodes = (0..count)
             .map(|index| {
                 let [client, peer, admin, http, redis] = addresses(index);
-                let arguments = [
-                    ("--config", config.display().to_string()),
-                    ("--name", format!("n{index}")),
-                    ("--rack", format!("r{index}")),
-                    ("--data", directory.path().join(format!("n{index}")).display().to_string()),
-                    ("--listen", client.to_string()),
-                    ("--peer-listen", peer.to_string()),
-                    ("--admin-listen", admin.to_string()),
-                    ("--http-listen", http.to_string()),
-                    ("--redis-listen", redis.to_string()),
-                    ("--shards", shards.to_string()),
-                    (UNREADY_SECONDS, "0".to_owned()),
-                ];
-                let join = (1 < count).then(|| ("--join", join.join(",")));
-                let arguments = arguments.into_iter().chain(join).flat_map(|(flag, value)| [flag.to_owned(), value]);
-                let arguments = std::iter::once("serve".to_owned()).chain(arguments).collect();
-                TestNode::new(arguments, directory.path().join(format!("n{index}.log")), addresses(index))
+                let data = directory.path().join(format!("n{index}"));
+                let arguments = serve_arguments(index, &data, [client, peer, admin, http], &join);
+                let mut node = TestNode::new(arguments, data.with_extension("log"), addresses(index));
+                node.set("--config", &config.display().to_string());
+                node.set("--redis-listen", &redis.to_string());
+                node.set("--shards", &shards.to_string());
+                node.set(UNREADY_SECONDS, "0");
+                node
             })
             .collect();
         TestCluster { directory, nodes }

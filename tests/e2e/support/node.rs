@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, ExitStatus, Output, Stdio};
 
 use rondo_test_common::launcher::{Log, Process};
-use rondo_test_common::{eventually, http_get};
+use rondo_test_common::{eventually, node};
 use rustix::process::Signal;
 
 use super::command::rondo;
@@ -115,8 +115,7 @@ impl TestNode {
 
     /// Waits until `/health/ready` reports that the node is ready, without mentioning any unreachable peer.
     pub fn wait_until_ready(&self) {
-        let ready = Some((200, "ready\n".to_owned()));
-        let is_ready = eventually(|| http_get(self.admin, "/health/ready") == ready);
+        let is_ready = eventually(|| node::is_ready(self.admin));
         assert!(is_ready, "node did not become ready; its log:\n{}", self.log());
     }
 
@@ -135,10 +134,8 @@ impl TestNode {
             .sum()
     }
 
-    /// True if the node is missing no data, and has compared its data with every other replica since either of them was
-    /// last offline.
     pub fn is_in_sync(&self) -> bool {
-        http_get(self.admin, "/health/in-sync") == Some((200, "in sync\n".to_owned()))
+        node::is_in_sync(self.admin)
     }
 
     /// Returns the node's log output so far.

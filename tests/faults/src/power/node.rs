@@ -9,16 +9,16 @@ use rondo_client::blocking;
 use rondo_client::{Context, Level, Login, Options};
 use rondo_storage::Engine;
 use rondo_test_common::launcher::Process;
+use rondo_test_common::node::{node_addresses, serve_arguments};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::process::Command;
 
-/// The addresses of node `index`: client, peer, admin, REST. The loopback host is derived from the process id, to avoid
-/// conflicts with other processes.
-fn addresses(index: usize) -> [SocketAddr; 4] {
+/// The addresses of node `index`. The loopback host is derived from the process id, to avoid conflicts with other
+/// processes.
+fn addresses(index: usize) -> [SocketAddr; 5] {
     let pid = std::process::id();
-    let host = Ipv4Addr::new(127, 2 + (pid % 240) as u8, 1 + (pid / 240 % 240) as u8, 7);
-    [0, 1, 2, 3].map(|port| SocketAddr::from((host, 7600 + 10 * index as u16 + port)))
+    node_addresses(Ipv4Addr::new(127, 2 + (pid % 240) as u8, 1 + (pid / 240 % 240) as u8, 7), index)
 }
 
 /// Starts node `index` of `count` without waiting, with its data on `disk` and everything else beside it.
@@ -30,23 +30,18 @@ pub fn launch(
     shards: u16,
     cluster_key_file: Option<&Path>,
 ) -> Result<Process, String> {
-    let [client, peer, admin, http] = addresses(index);
+    let [client, peer, admin, http, _] = addresses(index);
     let (data, config) = (disk.path().join("data"), disk.beside("rondo.toml"));
-    // A single node has an empty join list and forms its own cluster.
-    let join: Vec<String> =
-        (0..count).filter(|_| 1 < count).map(|node| format!("{:?}", addresses(node)[1].to_string())).collect();
+    let join: Vec<SocketAddr> = (0..count).map(|node| addresses(node)[1]).collect();
     // The smallest possible memtable, so that checkpoints, new segments and merges are frequent.
-    let settings = format!(
-        "cluster = \"faults\"\nname = \"n{index}\"\nrack = \"r{index}\"\ndata = {data:?}\njoin = [{}]\n\
-         listen = \"{client}\"\npeer-listen = \"{peer}\"\nadmin-listen = \"{admin}\"\nhttp-listen = \"{http}\"\nredis-listen = \"\"\n\
-         memtable-mib = 1\ncache-mib = 1\nstore-cache-mib = 8\nunready-seconds = 0\ndrain-seconds = 5\n",
-        join.join(", ")
-    );
+    let settings = "cluster = \"faults\"\nredis-listen = \"\"\n\
+         memtable-mib = 1\ncache-mib = 1\nstore-cache-mib = 8\nunready-seconds = 0\ndrain-seconds = 5\n";
     let encryption = cluster_key_file.map(|file| format!("cluster-key-file = {file:?}\n"));
-    std::fs::write(&config, settings + &encryption.unwrap_or_default())
+    std::fs::write(&config, settings.to_owned() + &encryption.unwrap_or_default())
         .map_err(|error| format!("cannot write {}: {error}", config.display()))?;
     let mut command = Command::new(program);
-    command.args(["serve", "--engine", engine.name(), "--shards", &shards.to_string(), "--config"]).arg(&config);
+    command.args(serve_arguments(index, &data, [client, peer, admin, http], &join));
+    command.args(["--engine", engine.name(), "--shards", &shards.to_string(), "--config"]).arg(&config);
     start(&mut command, &disk.beside("log"))
 }
 

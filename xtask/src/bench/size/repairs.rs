@@ -92,7 +92,7 @@ pub fn deliver_hints(site: &mut Site<'_>, report: &mut Report) -> Result<(), Str
         }
         let before = site.work(&holders)?;
         site.start_again(victim)?;
-        ended(site.until(site.short_limit(), || Ok(site.says(victim, "/health/ready", "ready\n")))?)?;
+        ended(site.until(site.short_limit(), || Ok(site.is_ready(victim)))?)?;
         let took = site.until(site.short_limit(), || Ok(site.metric(&holders, "rondo_hint_bytes")? == 0.0))?;
         let read = (site.work(&holders)? - before).read_bytes;
         let what = format!("{hints} hints are delivered and deleted, after their replica is ready");

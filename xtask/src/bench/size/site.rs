@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use rondo_client::blocking::Client;
 use rondo_test_common::launcher::{Log, Process};
+use rondo_test_common::node::{is_in_sync, is_ready, series_in};
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::NamedTempFile;
@@ -262,11 +263,11 @@ impl<'a> Site<'a> {
     }
 
     pub fn is_in_sync(&self) -> bool {
-        self.members.iter().all(|node| self.says(*node, "/health/in-sync", "in sync\n"))
+        self.members.iter().all(|node| is_in_sync(self.cluster.admins()[*node]))
     }
 
-    pub fn says(&self, node: usize, path: &str, answer: &str) -> bool {
-        http_get(self.cluster.admins()[node], path).is_ok_and(|said| said == answer)
+    pub fn is_ready(&self, node: usize) -> bool {
+        is_ready(self.cluster.admins()[node])
     }
 
     pub fn is_ring_settled(&self) -> Result<bool, String> {
@@ -397,10 +398,7 @@ pub fn parse(output: &str) -> Result<Value, String> {
 }
 
 fn sum_of_series(scrape: &str, name: &str) -> Option<f64> {
-    let (family, label) = name.trim_end_matches('}').split_once('{').unwrap_or((name, ""));
-    let lines = scrape.lines().filter_map(|line| line.strip_prefix(family));
-    let series = lines.filter(|rest| rest.starts_with([' ', '{']) && rest.contains(label));
-    series.filter_map(|rest| rest.rsplit(' ').next()?.parse::<f64>().ok()).reduce(|sum, value| sum + value)
+    series_in(scrape, name).into_iter().reduce(|sum, value| sum + value)
 }
 
 #[cfg(test)]
