@@ -144,9 +144,11 @@ impl Etcd {
 /// Takes an address of a node, and returns the one at which others are to reach it.
 pub type PeerRoute = Box<dyn Fn(SocketAddr) -> std::io::Result<SocketAddr> + Sync>;
 
-/// The surroundings of the nodes of a [`Cluster`].
+/// The settings and surroundings of the nodes of a [`Cluster`].
 #[derive(Default)]
 pub struct ClusterOptions {
+    /// The settings file of all nodes. Each node has one shard unless a line sets `shards`.
+    pub settings: String,
     /// Runs each node in a control group of its own, which needs root.
     pub memory_mib: Option<u64>,
     pub peer_route: Option<PeerRoute>,
@@ -163,8 +165,6 @@ pub struct Cluster {
     program: PathBuf,
     /// The command that starts each node.
     commands: Vec<Command>,
-    /// The flags passed to all nodes.
-    flags: Vec<String>,
     admins: Vec<SocketAddr>,
     /// The peer address of the first node.
     seed: SocketAddr,
@@ -175,37 +175,16 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `count` nodes of `program` with these `flags` and waits until all are ready. Each has one shard unless
-    /// the flags say otherwise.
-    pub fn start(program: &Path, count: usize, flags: &[&str]) -> Result<Cluster, String> {
-        Cluster::start_limited(program, count, flags, None)
-    }
-
-    /// Like [`Cluster::start`]. With `memory_mib`, each node runs in a control group of its own, which needs root.
-    pub fn start_limited(
-        program: &Path,
-        count: usize,
-        flags: &[&str],
-        memory_mib: Option<u64>,
-    ) -> Result<Cluster, String> {
-        Cluster::start_with(program, count, flags, ClusterOptions { memory_mib, ..ClusterOptions::default() })
-    }
-
-    /// Like [`Cluster::start`], with these `options`.
-    pub fn start_with(
-        program: &Path,
-        count: usize,
-        flags: &[&str],
-        options: ClusterOptions,
-    ) -> Result<Cluster, String> {
+    /// Starts `count` nodes of `program`, and waits until all are ready.
+    pub fn start(program: &Path, count: usize, options: ClusterOptions) -> Result<Cluster, String> {
         let directory = TempDir::with_prefix("rondo-bench-").map_err(|error| error.to_string())?;
         let peers = (0..count).map(|_| free_address()).collect::<Result<Vec<_>, _>>()?;
         let http = free_address()?;
         let seed = peers[0];
-        let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let (nodes, groups, commands, admins) = Default::default();
         let program = program.to_owned();
-        let mut cluster = Cluster { nodes, groups, options, program, commands, flags, admins, seed, http, directory };
+        let mut cluster = Cluster { nodes, groups, options, program, commands, admins, seed, http, directory };
+        cluster.write_settings()?;
         for peer in &peers {
             cluster.add(*peer, &peers)?;
         }
@@ -241,17 +220,25 @@ impl Cluster {
             .args(serve_arguments(index, &self.data_of(index), [client, peer, admin, http], join))
             .args(advertised.map(|address| format!("--peer-advertise={address}")))
             .args(for_clients.map(|address| format!("--advertise={address}")))
-            .args(match self.flags.iter().any(|flag| flag.starts_with("--shards=")) {
-                true => Vec::new(),
-                false => vec!["--shards=1".to_owned(), format!("--cores={core}")],
-            })
-            .args(&self.flags)
+            .arg(format!("--config={}", self.settings_file().display()))
             .stdout(Stdio::null())
             .stderr(log);
+        if !self.options.settings.lines().any(|line| line.starts_with("shards = ")) {
+            command.args(["--shards=1", &format!("--cores={core}")]);
+        }
         self.nodes.push(spawn(&mut command, client)?);
         self.commands.push(command);
         self.admins.push(admin);
         Ok(())
+    }
+
+    fn write_settings(&self) -> Result<(), String> {
+        let file = self.settings_file();
+        std::fs::write(&file, &self.options.settings).map_err(|error| format!("{}: {error}", file.display()))
+    }
+
+    fn settings_file(&self) -> PathBuf {
+        self.directory.path().join("settings.toml")
     }
 
     pub fn pids(&self) -> Vec<u32> {

@@ -72,9 +72,9 @@ pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
         }
     }
     for (nodes, cases) in [(1, ONE_NODE.to_vec()), (3, three_nodes().collect::<Vec<_>>())] {
-        let ours = harness.cluster(nodes, &[])?;
+        let ours = harness.cluster(nodes, "")?;
         let mut contestants = vec![Contestant::of_cluster("this version".to_owned(), &ours)];
-        let theirs = harness.beside.as_ref().map(|other| Cluster::start(other, nodes, &[])).transpose()?;
+        let theirs = harness.other_cluster(nodes)?;
         if let Some((other, theirs)) = harness.beside.as_ref().zip(theirs.as_ref()) {
             contestants.push(Contestant::of_cluster(other.display().to_string(), theirs));
         }

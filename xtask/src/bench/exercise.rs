@@ -1,9 +1,6 @@
 //! The training workload for profile-guided optimisation (`cargo xtask dist`): a second of each common operation.
 
-use std::fs;
 use std::process::Command;
-
-use tempfile::NamedTempFile;
 
 use super::case::{CONNECTIONS, DEPTHS, REDIS_KEYS, arguments_of};
 use super::harness::load_generator::Target;
@@ -34,7 +31,7 @@ pub fn run() -> Result<(), String> {
 /// Cached gets and durable puts, on one node and on three.
 fn run_cases(harness: &Harness) -> Result<(), String> {
     for (nodes, cases) in [(1, ONE_NODE.to_vec()), (3, three_nodes().collect())] {
-        let cluster = harness.cluster(nodes, &[])?;
+        let cluster = harness.cluster(nodes, "")?;
         harness.load_generator(&cluster, HOT_KEYS).fill("")?;
         for case in cases {
             say(&format!("{}, depth {}", case.name, case.depth));
@@ -47,7 +44,7 @@ fn run_cases(harness: &Harness) -> Result<(), String> {
 
 /// Gets on a node of two shards, from clients that know the ring and from clients that do not.
 fn ask_two_shards(harness: &Harness) -> Result<(), String> {
-    let cluster = harness.cluster(1, &["--shards=2"])?;
+    let cluster = harness.cluster(1, "shards = 2\n")?;
     let generator = harness.load_generator(&cluster, HOT_KEYS);
     generator.fill("")?;
     for depth in DEPTHS {
@@ -62,10 +59,7 @@ fn ask_two_shards(harness: &Harness) -> Result<(), String> {
 /// Gets and puts on three nodes whose keys are on the disk: requests that arrive singly, and pipelines.
 fn run_cold_mix(harness: &Harness) -> Result<(), String> {
     say("a cold mix on three nodes");
-    // The settings of memory have no flags.
-    let settings = NamedTempFile::new().map_err(|error| error.to_string())?;
-    fs::write(&settings, "memtable-mib = 4\ncache-mib = 1\n").map_err(|error| error.to_string())?;
-    let cluster = harness.cluster(3, &[&format!("--config={}", settings.path().display())])?;
+    let cluster = harness.cluster(3, "memtable-mib = 4\ncache-mib = 1\n")?;
     let generator = harness.load_generator(&cluster, COLD_KEYS);
     generator.load()?;
     // The repair advances the first node's cursors, so that its gets read one disk. Those of the others read two.
@@ -83,7 +77,7 @@ fn run_cold_mix(harness: &Harness) -> Result<(), String> {
 /// Gets and puts through the port for Redis clients.
 fn ask_as_redis(harness: &Harness) -> Result<(), String> {
     let address = free_address()?;
-    let _cluster = harness.cluster(1, &[&format!("--redis-listen={address}")])?;
+    let _cluster = harness.cluster(1, &format!("redis-listen = \"{address}\"\n"))?;
     let generator = harness.load_generator(Target::Redis(address), REDIS_KEYS);
     for depth in DEPTHS {
         say(&format!("Redis clients, depth {depth}"));

@@ -1,6 +1,5 @@
 //! Measures the CPU of an idle cluster.
 
-use std::path::Path;
 use std::time::Duration;
 
 use super::harness::{Harness, say};
@@ -11,9 +10,9 @@ use crate::servers::Cluster;
 /// Reports the CPU of an idle, in-sync cluster. With `--beside`, measures the other version's at the same time.
 pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     say("an idle cluster of three");
-    let ours = harness.cluster(3, &[])?;
+    let ours = harness.cluster(3, "")?;
     ours.wait_until_in_sync()?;
-    let other = harness.beside.as_deref().map(|program: &Path| Cluster::start(program, 3, &[])).transpose()?;
+    let other = harness.other_cluster(3)?;
     let clusters: Vec<&Cluster> = [&ours].into_iter().chain(&other).collect();
     let spent = |cluster: &&Cluster| cluster.nodes.iter().map(|node| cpu_seconds(node.pid())).sum::<Result<f64, _>>();
     let spent_by_all = || clusters.iter().map(spent).collect::<Result<Vec<_>, _>>();

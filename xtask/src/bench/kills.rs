@@ -17,7 +17,7 @@ const ALL_AT_ONCE_EVERY: usize = 4;
 
 /// Reports the writes acknowledged in ten minutes (one with `--quick`), and the keys that lost their last one.
 pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
-    let mut cluster = harness.cluster(3, &[])?;
+    let mut cluster = harness.cluster(3, "")?;
     let seconds = 60 * harness.seconds();
     let record = cluster.directory.path().join("acknowledged");
     let generator = harness.load_generator(&cluster, KEYS);

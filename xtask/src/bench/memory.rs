@@ -15,7 +15,7 @@ const IDLE_CONNECTIONS: usize = 5000;
 /// Adds resident memory of an idle node and of each idle connection.
 pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     say("memory of an idle node");
-    let cluster = harness.cluster(1, &[])?;
+    let cluster = harness.cluster(1, "")?;
     let node = &cluster.nodes[0];
     let idle = resident_bytes(node.pid())?;
     let what = "resident memory of an idle node, 1 shard, caches empty";

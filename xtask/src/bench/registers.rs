@@ -50,7 +50,7 @@ pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
 
 /// Reports rondo's cases. Returns the figures for register puts at depth 1 and at [`DEPTH`].
 pub fn measure_own(harness: &Harness, report: &mut Report) -> Result<[Figure; 2], String> {
-    let cluster = harness.cluster(3, &[])?;
+    let cluster = harness.cluster(3, "")?;
     let mut command = Command::new(&harness.programs.rondo);
     command.args(["keyspace", "create", KEYSPACE, "--policy", "register", "--admin", &cluster.admin().to_string()]);
     output(&mut command)?;

@@ -16,7 +16,7 @@ const KEYS: u64 = 1_000;
 
 /// Reports gets and puts on one node over both protocols.
 pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
-    let cluster = harness.cluster(1, &[])?;
+    let cluster = harness.cluster(1, "")?;
     let generator = harness.load_generator(&cluster, KEYS).watching(cluster.pids());
     generator.fill("")?;
     let arguments = format!("-r one -w one --connections {CONNECTIONS}");

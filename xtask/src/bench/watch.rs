@@ -33,7 +33,7 @@ type Delays = Vec<(Duration, Duration)>;
 pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
-    let cluster = harness.cluster(3, &[])?;
+    let cluster = harness.cluster(3, "")?;
     let measured = runtime.block_on(async {
         let client = Client::connect(&cluster.addresses().split(',').collect::<Vec<_>>()).await?;
         measure_delays(&client, harness, report).await?;

@@ -14,7 +14,7 @@ use crate::bench::harness::resources::OBJECT_OVERHEAD_BYTES;
 use crate::bench::harness::say;
 use crate::bench::harness::table::{Goal, Row};
 use crate::proc::output;
-use crate::servers::{Cluster, series, wait_within};
+use crate::servers::{Cluster, ClusterOptions, series, wait_within};
 
 pub(super) const CONNECTIONS: usize = 48;
 /// The rate at which latencies are compared.
@@ -72,7 +72,15 @@ impl Loaded {
         is_compressed: bool,
     ) -> Result<Loaded, String> {
         say(&format!("{}: loading {keys} keys{}", program.display(), if is_compressed { ", compressed" } else { "" }));
-        let cluster = Cluster::start_limited(program, 3, &["--redis-listen="], Some(setup.resources.memory_mib))?;
+        let cluster = Cluster::start(
+            program,
+            3,
+            ClusterOptions {
+                settings: "redis-listen = \"\"\n".to_owned(),
+                memory_mib: Some(setup.resources.memory_mib),
+                ..ClusterOptions::default()
+            },
+        )?;
         cluster.wait_until_in_sync()?;
         if is_compressed {
             let admin = format!("--admin={}", cluster.admin());

@@ -19,7 +19,7 @@ pub mod waiting;
 
 use std::path::PathBuf;
 
-use crate::servers::Cluster;
+use crate::servers::{Cluster, ClusterOptions};
 use load_generator::{LoadGenerator, Target};
 use programs::Programs;
 
@@ -43,15 +43,24 @@ impl Harness {
         if self.is_quick { 1 } else { self.case_seconds }
     }
 
-    /// A fresh cluster of the program under test, each node with one shard. Its nodes stop without waiting for load
-    /// balancers.
-    pub fn cluster(&self, nodes: usize, flags: &[&str]) -> Result<Cluster, String> {
-        Cluster::start(&self.programs.rondo, nodes, &[flags, &["--unready-seconds=0"]].concat())
+    /// A fresh cluster of the program under test, with these lines of settings.
+    pub fn cluster(&self, nodes: usize, settings: &str) -> Result<Cluster, String> {
+        Cluster::start(&self.programs.rondo, nodes, stopping_at_once(settings))
+    }
+
+    /// A fresh cluster of the program of `--beside`, if there is one.
+    pub fn other_cluster(&self, nodes: usize) -> Result<Option<Cluster>, String> {
+        self.beside.as_ref().map(|program| Cluster::start(program, nodes, stopping_at_once(""))).transpose()
     }
 
     pub fn load_generator(&self, target: impl Into<Target>, keys: u64) -> LoadGenerator {
         LoadGenerator::new(&self.programs.loadgen, target.into(), keys)
     }
+}
+
+/// The options of nodes with these `settings` that stop without waiting for load balancers.
+pub fn stopping_at_once(settings: &str) -> ClusterOptions {
+    ClusterOptions { settings: format!("unready-seconds = 0\n{settings}"), ..ClusterOptions::default() }
 }
 
 /// Prints progress to stderr, so that the output of `--json -` stays clean.

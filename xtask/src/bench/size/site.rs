@@ -68,7 +68,6 @@ pub struct Site<'a> {
     /// The member that a step has killed and not yet started.
     killed: Option<usize>,
     harness: &'a Harness,
-    _settings: NamedTempFile,
 }
 
 impl<'a> Site<'a> {
@@ -81,16 +80,10 @@ impl<'a> Site<'a> {
         limit: Duration,
         link: Option<Arc<SlowLink>>,
     ) -> Result<Site<'a>, String> {
-        let file = NamedTempFile::new().and_then(|file| fs::write(&file, settings).map(|()| file));
-        let file = file.map_err(|error| format!("cannot write the settings: {error}"))?;
-        let config = format!("--config={}", file.path().display());
-        // The cluster gives a node one shard unless a flag says otherwise.
-        let shards = settings.lines().find_map(|line| Some(format!("--shards={}", line.strip_prefix("shards = ")?)));
-        let flags: Vec<&str> =
-            [&config, "--redis-listen=", "--unready-seconds=0"].into_iter().chain(shards.as_deref()).collect();
+        let settings = format!("redis-listen = \"\"\n{settings}");
         let route = link.map(|link| Box::new(move |peer| link.lead_to(peer)) as PeerRoute);
-        let options = ClusterOptions { peer_route: route, ..ClusterOptions::default() };
-        let cluster = Cluster::start_with(&harness.programs.rondo, nodes, &flags, options)?;
+        let options = ClusterOptions { settings, peer_route: route, ..ClusterOptions::default() };
+        let cluster = Cluster::start(&harness.programs.rondo, nodes, options)?;
         let site = Site {
             cluster,
             members: (0..nodes).collect(),
@@ -101,7 +94,6 @@ impl<'a> Site<'a> {
             further_keys: Vec::new(),
             killed: None,
             harness,
-            _settings: file,
         };
         ended(site.until_in_sync(site.short_limit())?).map_err(|error| site.explain(format!("founding: {error}")))?;
         Ok(site)

@@ -35,7 +35,7 @@ use super::harness::waiting::{LOOK_INTERVAL, pause};
 use super::harness::{Harness, say};
 use super::report::Report;
 use crate::proc::target;
-use crate::servers::{Cluster, Server};
+use crate::servers::{Cluster, ClusterOptions, Server};
 use phase::Phase;
 use picture::Band;
 use row::Tails;
@@ -292,7 +292,15 @@ fn start_cluster(
     program: &Path,
     keys: u64,
 ) -> Result<(Cluster, LoadGenerator), String> {
-    let cluster = Cluster::start_limited(program, NODES, &["--redis-listen="], Some(resources.memory_mib))?;
+    let cluster = Cluster::start(
+        program,
+        NODES,
+        ClusterOptions {
+            settings: "redis-listen = \"\"\n".to_owned(),
+            memory_mib: Some(resources.memory_mib),
+            ..ClusterOptions::default()
+        },
+    )?;
     cluster.wait_until_in_sync()?;
     let generator = harness.load_generator(&cluster, keys);
     Ok((cluster, generator))

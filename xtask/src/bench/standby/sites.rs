@@ -6,12 +6,11 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use serde_json::Value;
-use tempfile::NamedTempFile;
 
-use crate::bench::harness::Harness;
 use crate::bench::harness::load_generator::number;
 use crate::bench::harness::process::{Usage, settle};
 use crate::bench::harness::slow_link::SlowLink;
+use crate::bench::harness::{Harness, stopping_at_once};
 use crate::proc::output;
 use crate::servers::{Cluster, ClusterOptions, PeerRoute, http_get, wait_within};
 
@@ -38,12 +37,13 @@ pub(super) struct Puts {
 }
 
 /// Starts `nodes` nodes of `shards` shards each.
-fn cluster_of(harness: &Harness, (nodes, shards): (usize, u16), options: ClusterOptions) -> Result<Cluster, String> {
-    let settings = NamedTempFile::new().map_err(|error| error.to_string())?;
-    std::fs::write(settings.path(), MANY_SHARDS).map_err(|error| error.to_string())?;
-    let many = [format!("--shards={shards}"), format!("--config={}", settings.path().display())];
-    let flags = many.iter().map(String::as_str).filter(|_| 1 < shards).chain(["--unready-seconds=0"]);
-    Cluster::start_with(&harness.programs.rondo, nodes, &flags.collect::<Vec<_>>(), options)
+fn cluster_of(
+    harness: &Harness,
+    (nodes, shards): (usize, u16),
+    client_route: Option<PeerRoute>,
+) -> Result<Cluster, String> {
+    let settings = if 1 < shards { format!("shards = {shards}\n{MANY_SHARDS}") } else { String::new() };
+    Cluster::start(&harness.programs.rondo, nodes, ClusterOptions { client_route, ..stopping_at_once(&settings) })
 }
 
 impl Sites<'_> {
@@ -53,7 +53,7 @@ impl Sites<'_> {
         shapes: [(usize, u16); 2],
         round_trip: Duration,
     ) -> Result<Sites<'_>, String> {
-        let [primary, standby] = shapes.map(|shape| cluster_of(harness, shape, ClusterOptions::default()));
+        let [primary, standby] = shapes.map(|shape| cluster_of(harness, shape, None));
         let link = Arc::new(SlowLink::with_round_trip(round_trip));
         Ok(Sites { harness, primary: primary?, standby: standby?, link })
     }
@@ -64,8 +64,8 @@ impl Sites<'_> {
         let link = Arc::new(SlowLink::default());
         let routed = Arc::clone(&link);
         let client_route: Option<PeerRoute> = Some(Box::new(move |address| routed.lead_to(address)));
-        let primary = cluster_of(harness, primary, ClusterOptions { client_route, ..ClusterOptions::default() })?;
-        Ok(Sites { harness, primary, standby: cluster_of(harness, (1, 1), ClusterOptions::default())?, link })
+        let primary = cluster_of(harness, primary, client_route)?;
+        Ok(Sites { harness, primary, standby: cluster_of(harness, (1, 1), None)?, link })
     }
 
     pub(super) fn follow(&self) -> Result<(), String> {

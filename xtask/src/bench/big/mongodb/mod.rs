@@ -30,7 +30,7 @@ use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::harness::{go, say};
 use crate::bench::report::Report;
 use crate::proc::output;
-use crate::servers::{Cluster, Server};
+use crate::servers::{Cluster, ClusterOptions, Server};
 use replica_set::ReplicaSet;
 
 const SOURCES: [&str; 3] = ["main.go", "mongodb.go", "rondo.go"];
@@ -72,7 +72,15 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     let driver = ("go.mongodb.org/mongo-driver", "golang-mongodb-mongo-driver-dev");
     let program = go::build(directory.path(), &sources, &[driver])?;
 
-    let mut cluster = Cluster::start_limited(&setup.harness.programs.rondo, 3, &["--redis-listen="], Some(memory_mib))?;
+    let mut cluster = Cluster::start(
+        &setup.harness.programs.rondo,
+        3,
+        ClusterOptions {
+            settings: "redis-listen = \"\"\n".to_owned(),
+            memory_mib: Some(memory_mib),
+            ..ClusterOptions::default()
+        },
+    )?;
     cluster.wait_until_in_sync()?;
     let ours = Store::load("rondo", &mut cluster.nodes, &program, setup)?.program;
     let (loaded_at, mut set) = (Instant::now(), ReplicaSet::start(mongod, memory_mib)?);
