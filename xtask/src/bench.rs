@@ -15,6 +15,7 @@ mod registers;
 mod report;
 mod rest;
 mod rondo;
+mod site;
 mod size;
 mod slo;
 mod standby;

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use rondo_client::{Level, Options};
 
-use super::site::{Site, ended, time_row};
 use super::{SHARD_DIRECTORY, large_vnodes};
 use crate::bench::harness::table::{Goal, Row};
 use crate::bench::report::Report;
+use crate::bench::site::{Site, ended, time_row};
 
 /// The most runs that are tried. A merge may have replaced the part of a run that has the record.
 const RUNS_MAX: usize = 8;

@@ -5,10 +5,11 @@ use std::time::Instant;
 
 use rondo_client::{Level, Options};
 
-use super::site::{Rates, Running, STEADY, Site, ended, parse, time_row};
+use super::steady::{Rates, STEADY};
 use crate::bench::harness::load_generator::number;
 use crate::bench::harness::table::{Goal, Row};
 use crate::bench::report::Report;
+use crate::bench::site::{Running, Site, ended, parse, time_row};
 
 /// The field of a backup's result with the bytes that its rolling verification has read.
 const VERIFIED_BYTES: &str = "verified_bytes";

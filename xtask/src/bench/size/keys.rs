@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::site::{Site, ended, parse, time_row};
 use crate::bench::harness::load_generator::{number, without_failures};
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
+use crate::bench::site::{Site, ended, parse, time_row};
 
 /// Writing or reading all keys may take this many times the bound of a step.
 const LIMITS: u32 = 4;

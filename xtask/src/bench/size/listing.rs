@@ -5,10 +5,10 @@ use std::thread;
 use std::time::Duration;
 
 use super::keys;
-use super::site::{Site, ended};
 use crate::bench::harness::Harness;
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
+use crate::bench::site::{Site, ended};
 
 const SHARDS: usize = 16;
 const KEYS_MAX: u64 = 400_000;

@@ -4,8 +4,8 @@
 //! steps with a small cluster of their own ──► load with N = 1 ──► N = 3 ──► steps beside a steady load ──► verify
 //! ```
 //!
-//! Each step has a bound. One that fails or does not end is named in the report, and the run goes on. [`site`] operates
-//! a cluster and reads its counts; the other modules have the steps.
+//! Each step has a bound. One that fails or does not end is named in the report, and the run goes on. [`steady`] has
+//! the load during a step; the other modules have the steps.
 
 mod damage;
 mod jobs;
@@ -13,7 +13,7 @@ mod keys;
 mod listing;
 mod moves;
 mod repairs;
-mod site;
+mod steady;
 mod step;
 mod work;
 
@@ -28,9 +28,9 @@ use super::harness::resources::{ResourceOptions, Resources};
 use super::harness::table::grouped;
 use super::harness::{Harness, say};
 use super::report::Report;
+use super::site::Site;
 use crate::proc::target;
 use moves::Fill;
-use site::Site;
 use step::Step;
 
 /// The keys of a virtual node in `docs/capacity.md`, and the default of `--keys`.
@@ -38,7 +38,7 @@ const VNODE_KEYS: u64 = 10_000_000;
 /// The fewest that a ring of three nodes can have.
 const VNODES: u64 = 4;
 /// The smallest size that the load generator can verify.
-const VALUE_BYTES: usize = 24;
+pub const VALUE_BYTES: usize = 24;
 /// The bytes of a key on disk: record, summary entry and filter.
 const STORED_BYTES_PER_KEY: u64 = 220;
 /// The disk space needed, in copies of the data: four nodes, the backup, and two for merges.

@@ -6,7 +6,7 @@ use std::{fs, thread};
 
 use rustix::process::Signal;
 
-use super::site::{Rates, STEADY, Site, Took, ended, time_row};
+use super::steady::{Rates, STEADY};
 use super::work::Work;
 use super::{SMALL_KEYSPACE, keys};
 use crate::bench::harness::Harness;
@@ -14,6 +14,7 @@ use crate::bench::harness::slow_link::SlowLink;
 use crate::bench::harness::table::{Goal, Row};
 use crate::bench::harness::waiting::pause;
 use crate::bench::report::Report;
+use crate::bench::site::{Site, Took, ended, time_row};
 
 const MOVED_BYTES: &str = "rondo_repair_moved_bytes_total";
 /// The time over which the CPU of the steady load is measured.

@@ -8,10 +8,10 @@ use rondo_client::blocking::Client;
 use rondo_client::{Operation, Options, Outcome};
 use rondo_protocol::ring::ObjectKey;
 
-use super::site::{Site, ended, time_row};
 use super::{SHARD_DIRECTORY, SMALL_KEYSPACE, VNODES, keys};
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
+use crate::bench::site::{Site, ended, time_row};
 
 const SCANNED_KEYS: &str = "rondo_repair_scanned_keys_total";
 /// The keys that become hints, and those that are deleted.

@@ -1,41 +1,29 @@
 //! Operates a cluster for the steps: its commands, its counts, its steady load, and waits with a bound.
 
 use std::fs;
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rondo_client::blocking::Client;
 use rondo_test_common::launcher::{Log, Process};
 use rondo_test_common::node::{is_in_sync, is_ready, series_in};
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use super::VALUE_BYTES;
-use super::work::Work;
+use super::size::VALUE_BYTES;
 use crate::bench::harness::Harness;
-use crate::bench::harness::load_generator::{Background, LoadGenerator, Target, number};
+use crate::bench::harness::load_generator::{LoadGenerator, Target};
 use crate::bench::harness::process::Usage;
 use crate::bench::harness::slow_link::SlowLink;
-use crate::bench::harness::table::{Row, grouped};
+use crate::bench::harness::table::Row;
 use crate::bench::harness::waiting::{pause, wait_for};
-use crate::bench::report::Report;
 use crate::servers::{Cluster, ClusterOptions, PeerRoute, Server, http_get};
 
-/// The requests a second of a shard in `docs/capacity.md`.
-pub const STEADY: Rates = Rates { puts: 900, gets: 2000 };
-/// The time in which the steady load connects, before a step begins.
-const LOAD_LEAD: Duration = Duration::from_millis(500);
-/// The steady load ends after this many bounds of a step, unless it is interrupted earlier.
-const LOAD_LIMITS: u32 = 8;
 /// The bound of steps whose work does not grow with the data, unless `--wait-seconds` is lower.
 const SHORT_LIMIT: Duration = Duration::from_secs(60);
 /// A state counts once it has held for this long. The reports of the nodes are up to a second old.
 const HOLDS_FOR: Duration = Duration::from_millis(1500);
-/// The most bytes a second that the background work of a cluster at rest reads.
-const RESTING_READ_RATE: f64 = 1e6;
 /// The time in which an interrupted command cancels its job.
 const CANCELLED_WITHIN: Duration = Duration::from_secs(10);
 /// Four times the interval at which shards publish their metrics.
@@ -43,13 +31,6 @@ const PUBLISHED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The time that a piece of work took; `None` if it did not end within its bound.
 pub type Took = Option<Duration>;
-
-/// Requests a second.
-#[derive(Clone, Copy)]
-pub struct Rates {
-    pub puts: u64,
-    pub gets: u64,
-}
 
 /// A cluster whose keyspace `default` has the keys of the load generator.
 pub struct Site<'a> {
@@ -99,20 +80,6 @@ impl<'a> Site<'a> {
         Ok(site)
     }
 
-    /// Starts the members that are down, and gives the work of earlier steps some time to end.
-    pub fn recover(&mut self, report: &mut Report) -> Result<(), String> {
-        for node in self.members.clone() {
-            if !self.cluster.nodes[node].is_running() {
-                self.start_again(node)?;
-            }
-        }
-        if self.until_at_rest(self.short_limit())?.is_none() {
-            eprintln!("the step begins while the nodes are not at rest");
-            report.note("**A step began while the nodes were not at rest**, so it may count the work of another.");
-        }
-        Ok(())
-    }
-
     pub fn kill(&mut self, node: usize) {
         self.cluster.nodes[node].kill();
         self.killed = Some(node);
@@ -127,57 +94,13 @@ impl<'a> Site<'a> {
         self.limit.min(SHORT_LIMIT)
     }
 
-    /// The keys below this number get the steady load. The others keep their first record.
-    pub fn busy_keys(&self) -> u64 {
-        self.keys - self.keys / 16
-    }
-
-    /// The file in which the steady load records its acknowledged puts.
-    pub fn record(&self) -> PathBuf {
-        self.cluster.directory.path().join("acknowledged")
-    }
-
     pub fn generator(&self, keys: u64) -> LoadGenerator {
         let generator = self.harness.load_generator(Target::Rondo(self.addresses().join(",")), keys);
         generator.with_value_bytes(VALUE_BYTES).with_ring_share(self.ring_share)
     }
 
-    pub fn connect(&self) -> Result<Client, String> {
-        Client::connect(&self.addresses()).map_err(|error| error.to_string())
-    }
-
-    fn addresses(&self) -> Vec<String> {
+    pub fn addresses(&self) -> Vec<String> {
         self.members.iter().map(|node| self.cluster.nodes[*node].address.to_string()).collect()
-    }
-
-    /// Performs `step` beside the steady load, and adds a row with the requests that failed.
-    pub fn beside_load<T>(
-        &mut self,
-        report: &mut Report,
-        step: impl FnOnce(&mut Self, &mut Report) -> Result<T, String>,
-    ) -> Result<T, String> {
-        self.beside(STEADY, report, step)
-    }
-
-    /// Like [`Site::beside_load`], with other rates.
-    pub fn beside<T>(
-        &mut self,
-        rates: Rates,
-        report: &mut Report,
-        step: impl FnOnce(&mut Self, &mut Report) -> Result<T, String>,
-    ) -> Result<T, String> {
-        let rate = rates.gets + rates.puts;
-        let reads = rates.gets as f64 / rate as f64;
-        let mut command = self.generator(self.busy_keys()).run(reads, Duration::ZERO, LOAD_LIMITS * self.limit);
-        command.args(["--connections=6", "--depth=256", &format!("--rate={rate}"), "--record"]).arg(self.record());
-        let load = Background::start(&mut command)?;
-        let done = pause(LOAD_LEAD).and_then(|()| step(self, report));
-        let result = load.interrupt().map_err(|error| format!("the steady load: {error}"))?;
-        let [answered, failed, not_found] = ["done", "failed", "not_found"].map(|field| number(&result, field));
-        let rate = grouped((answered / number(&result, "seconds")) as i64);
-        report.add_row(Row::new(format!("requests that failed meanwhile, beside {rate} answers a second"), failed, ""));
-        let done = done?;
-        if not_found == 0.0 { Ok(done) } else { Err(format!("{not_found} gets did not find their keys")) }
     }
 
     /// A command of the program under test, for the admin port of `node`.
@@ -243,17 +166,6 @@ impl<'a> Site<'a> {
         self.until_lasting(limit, || Ok(self.is_in_sync()))
     }
 
-    /// Waits until the members are in sync, and their background work reads next to nothing.
-    pub fn until_at_rest(&self, limit: Duration) -> Result<Took, String> {
-        let (mut before, mut looked) = (self.work(&self.members)?, Instant::now());
-        self.until_lasting(limit, || {
-            let work = self.work(&self.members)?;
-            let rate = (work - before).read_bytes / looked.elapsed().as_secs_f64();
-            (before, looked) = (work, Instant::now());
-            Ok(rate < RESTING_READ_RATE && self.is_in_sync())
-        })
-    }
-
     pub fn is_in_sync(&self) -> bool {
         self.members.iter().all(|node| is_in_sync(self.cluster.admins()[*node]))
     }
@@ -266,30 +178,7 @@ impl<'a> Site<'a> {
         Ok(self.topology()?["steps_left"] == 0)
     }
 
-    pub fn vnodes(&self) -> Result<u64, String> {
-        self.topology()?["vnodes"].as_u64().ok_or_else(|| "the topology has no `vnodes`".to_owned())
-    }
-
-    /// The N of a keyspace; `None` if it does not exist.
-    pub fn replicas(&self, name: &str) -> Result<Option<u64>, String> {
-        let topology = self.topology()?;
-        let keyspace = topology["keyspaces"].as_array().into_iter().flatten().find(|keyspace| keyspace["name"] == name);
-        Ok(keyspace.and_then(|keyspace| keyspace["replicas"].as_u64()))
-    }
-
-    /// The first replica of the first virtual node, which is large, and the other members.
-    pub fn owner(&self) -> Result<(usize, Vec<usize>), String> {
-        let ring = parse(&self.get(self.members[0], "/ring")?)?;
-        let name = ring["owners"][0].as_u64().and_then(|index| ring["nodes"][index as usize]["name"].as_str());
-        let owner = name.and_then(|name| name.strip_prefix('n')?.parse().ok()).ok_or("the ring has no owners")?;
-        Ok((owner, self.members_but(owner)))
-    }
-
-    fn members_but(&self, node: usize) -> Vec<usize> {
-        self.members.iter().copied().filter(|member| *member != node).collect()
-    }
-
-    fn topology(&self) -> Result<Value, String> {
+    pub fn topology(&self) -> Result<Value, String> {
         let text = self.get(self.members[0], "/admin/cluster")?;
         serde_json::from_str(&text).map_err(|error| format!("/admin/cluster: {error}"))
     }
@@ -307,20 +196,11 @@ impl<'a> Site<'a> {
         pause(PUBLISHED_WITHIN).and_then(|()| self.metric(nodes, name))
     }
 
-    /// The bytes of the newest records of all keys. The files are larger, because they also have summaries.
-    pub fn stored_bytes(&self) -> f64 {
-        self.record_bytes * self.further_keys.iter().fold(self.keys, |sum, (_, count)| sum + count) as f64
-    }
-
-    pub fn work(&self, nodes: &[usize]) -> Result<Work, String> {
-        nodes.iter().try_fold(Work::default(), |sum, node| Ok(sum + Work::of(self.pid(*node))?))
-    }
-
-    fn pid(&self, node: usize) -> u32 {
+    pub fn pid(&self, node: usize) -> u32 {
         self.cluster.nodes[node].pid()
     }
 
-    fn get(&self, node: usize, path: &str) -> Result<String, String> {
+    pub fn get(&self, node: usize, path: &str) -> Result<String, String> {
         http_get(self.cluster.admins()[node], path).map_err(|error| format!("{path} of n{node}: {error}"))
     }
 
