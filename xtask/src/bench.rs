@@ -19,6 +19,7 @@ mod site;
 mod size;
 mod slo;
 mod standby;
+mod steps;
 mod watch;
 
 use std::path::PathBuf;

@@ -1,6 +1,8 @@
-//! Operates a cluster for the steps: its commands, its counts, its steady load, and waits with a bound.
+//! The driver of a cluster under load, for the benchmarks with much data: its commands, its counts, waits with a bound,
+//! and the verification of its keys.
 
 use std::fs;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,13 +13,13 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use super::size::VALUE_BYTES;
 use crate::bench::harness::Harness;
-use crate::bench::harness::load_generator::{LoadGenerator, Target};
+use crate::bench::harness::load_generator::{LoadGenerator, Target, VALUE_BYTES, number};
 use crate::bench::harness::process::Usage;
 use crate::bench::harness::slow_link::SlowLink;
-use crate::bench::harness::table::Row;
+use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::harness::waiting::{pause, wait_for};
+use crate::bench::report::Report;
 use crate::servers::{Cluster, ClusterOptions, PeerRoute, Server, http_get};
 
 /// The bound of steps whose work does not grow with the data, unless `--wait-seconds` is lower.
@@ -28,9 +30,42 @@ const HOLDS_FOR: Duration = Duration::from_millis(1500);
 const CANCELLED_WITHIN: Duration = Duration::from_secs(10);
 /// Four times the interval at which shards publish their metrics.
 const PUBLISHED_WITHIN: Duration = Duration::from_secs(1);
+/// Writing or reading all keys may take this many times the bound of a step.
+const ALL_KEYS_LIMITS: u32 = 4;
 
 /// The time that a piece of work took; `None` if it did not end within its bound.
 pub type Took = Option<Duration>;
+
+/// The nodes and the keys of a [`Site`].
+pub struct SiteOptions<'a> {
+    /// The program of the nodes, if it is not the one under test.
+    pub program: Option<&'a Path>,
+    pub nodes: usize,
+    pub settings: &'a str,
+    pub memory_mib: Option<u64>,
+    /// The link through which the nodes reach each other.
+    pub link: Option<Arc<SlowLink>>,
+    pub keys: u64,
+    pub value_bytes: usize,
+    /// Whether the values are JSON records, which compress.
+    pub is_json: bool,
+}
+
+impl SiteOptions<'_> {
+    /// Three nodes with default settings, and random values of 1 KB.
+    pub fn of(keys: u64) -> Self {
+        SiteOptions {
+            program: None,
+            nodes: 3,
+            settings: "",
+            memory_mib: None,
+            link: None,
+            keys,
+            value_bytes: VALUE_BYTES,
+            is_json: false,
+        }
+    }
+}
 
 /// A cluster whose keyspace `default` has the keys of the load generator.
 pub struct Site<'a> {
@@ -38,8 +73,10 @@ pub struct Site<'a> {
     /// The nodes that are meant to run, in ascending order.
     pub members: Vec<usize>,
     pub keys: u64,
-    /// The first share of the ring, which has the keys.
-    pub ring_share: f64,
+    value_bytes: usize,
+    is_json: bool,
+    /// The first share of the ring, if only that has keys.
+    pub ring_share: Option<f64>,
     /// The bytes of a key's record in the log, which are about those in a run. 0 until the keys are loaded.
     pub record_bytes: f64,
     /// The bound of work that grows with the data.
@@ -52,24 +89,20 @@ pub struct Site<'a> {
 }
 
 impl<'a> Site<'a> {
-    /// Starts nodes with these `settings`. With a `link`, they reach each other through it.
-    pub fn start(
-        harness: &'a Harness,
-        nodes: usize,
-        settings: &str,
-        keys: u64,
-        limit: Duration,
-        link: Option<Arc<SlowLink>>,
-    ) -> Result<Site<'a>, String> {
+    /// Starts the nodes, and waits until they are in sync.
+    pub fn start(harness: &'a Harness, limit: Duration, options: SiteOptions<'_>) -> Result<Site<'a>, String> {
+        let SiteOptions { program, nodes, settings, memory_mib, link, keys, value_bytes, is_json } = options;
         let settings = format!("redis-listen = \"\"\n{settings}");
-        let route = link.map(|link| Box::new(move |peer| link.lead_to(peer)) as PeerRoute);
-        let options = ClusterOptions { settings, peer_route: route, ..ClusterOptions::default() };
-        let cluster = Cluster::start(&harness.programs.rondo, nodes, options)?;
+        let peer_route = link.map(|link| Box::new(move |peer| link.lead_to(peer)) as PeerRoute);
+        let options = ClusterOptions { settings, memory_mib, peer_route, client_route: None };
+        let cluster = Cluster::start(program.unwrap_or(&harness.programs.rondo), nodes, options)?;
         let site = Site {
             cluster,
             members: (0..nodes).collect(),
             keys,
-            ring_share: 1.0,
+            value_bytes,
+            is_json,
+            ring_share: None,
             record_bytes: 0.0,
             limit,
             further_keys: Vec::new(),
@@ -90,13 +123,40 @@ impl<'a> Site<'a> {
         self.cluster.start_again(node)
     }
 
+    /// Starts the members that are down.
+    pub fn start_members(&mut self) -> Result<(), String> {
+        for node in self.members.clone() {
+            if !self.cluster.nodes[node].is_running() {
+                self.start_again(node)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts a further member, which owns no keys yet, and returns its index.
+    pub fn join(&mut self) -> Result<usize, String> {
+        let node = self.cluster.nodes.len();
+        self.cluster.join()?;
+        self.members.push(node);
+        Ok(node)
+    }
+
+    /// Fails if a member has ended by itself.
+    pub fn check_members(&self) -> Result<(), String> {
+        let has_ended = |node: &&usize| self.killed != Some(**node) && Usage::of(&[self.pid(**node)]).is_err();
+        self.members
+            .iter()
+            .find(has_ended)
+            .map_or(Ok(()), |node| Err(format!("n{node} has ended, perhaps for lack of memory")))
+    }
+
     pub fn short_limit(&self) -> Duration {
         self.limit.min(SHORT_LIMIT)
     }
 
     pub fn generator(&self, keys: u64) -> LoadGenerator {
         let generator = self.harness.load_generator(Target::Rondo(self.addresses().join(",")), keys);
-        generator.with_value_bytes(VALUE_BYTES).with_ring_share(self.ring_share)
+        generator.with_value_bytes(self.value_bytes).with_json(self.is_json).with_ring_share(self.ring_share)
     }
 
     pub fn addresses(&self) -> Vec<String> {
@@ -132,19 +192,35 @@ impl<'a> Site<'a> {
         Running::start(command)?.finish(self, limit)
     }
 
+    /// Runs the load generator on all keys, and returns its result. Fails if the load generator does.
+    pub fn on_all_keys(&self, command: &mut Command) -> Result<Value, String> {
+        parse(&ended(self.run(command, ALL_KEYS_LIMITS * self.limit)?)?)
+    }
+
+    /// Runs `verify` commands of the load generator, and adds a row for each. Fails if a key is wrong or unreadable.
+    pub fn verify(&self, checks: Vec<(&str, Command)>, report: &mut Report) -> Result<(), String> {
+        let mut problems = Vec::new();
+        for (what, mut command) in checks {
+            match self.on_all_keys(&mut command) {
+                Ok(result) => {
+                    let what = format!("{what}, of {}", grouped(number(&result, "done") as i64));
+                    report.add_row(Row::new(what, number(&result, "wrong_keys"), "").with_goal(Goal::AtMost(0.0)));
+                }
+                Err(error) => problems.push(format!("{what}: {error}")),
+            }
+        }
+        if problems.is_empty() { Ok(()) } else { Err(problems.join("\n")) }
+    }
+
     /// Polls `condition`, for which an error means "not yet". Fails at once if a member has ended by itself.
     pub fn until(&self, limit: Duration, mut condition: impl FnMut() -> Result<bool, String>) -> Result<Took, String> {
         let (began, mut last) = (Instant::now(), Ok(false));
-        let dead =
-            || self.members.iter().find(|node| self.killed != Some(**node) && Usage::of(&[self.pid(**node)]).is_err());
         wait_for(limit, || {
             last = condition();
-            last == Ok(true) || dead().is_some()
+            last == Ok(true) || self.check_members().is_err()
         })?;
-        match dead() {
-            Some(node) => Err(format!("n{node} has ended")),
-            None => Ok(last?.then(|| began.elapsed())),
-        }
+        self.check_members()?;
+        Ok(last?.then(|| began.elapsed()))
     }
 
     /// Like [`Site::until`], for a condition that must last. Returns the time until it began to hold.
@@ -209,11 +285,6 @@ impl<'a> Site<'a> {
         let status = self.run(&mut self.client_command(&["status"]), CANCELLED_WITHIN);
         let status = status.map_or_else(|printed| printed, Option::unwrap_or_default);
         self.cluster.with_logs(format!("{error}\n{}", status.trim_end()))
-    }
-
-    /// The name and the text of each node's log.
-    pub fn logs(&self) -> impl Iterator<Item = (String, String)> {
-        (0..self.cluster.nodes.len()).map(|node| (format!("n{node}.log"), self.cluster.log_of(node).text()))
     }
 }
 

@@ -56,8 +56,8 @@ impl LoadGenerator {
         LoadGenerator { value_bytes, ..self }
     }
 
-    pub fn with_ring_share(self, share: f64) -> LoadGenerator {
-        LoadGenerator { ring_share: Some(share), ..self }
+    pub fn with_ring_share(self, ring_share: Option<f64>) -> LoadGenerator {
+        LoadGenerator { ring_share, ..self }
     }
 
     /// Adds the CPU of these processes to the results of [`LoadGenerator::measure`].

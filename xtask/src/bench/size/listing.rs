@@ -4,11 +4,11 @@ use std::num::NonZeroUsize;
 use std::thread;
 use std::time::Duration;
 
-use super::keys;
+use super::{keys, site_options};
 use crate::bench::harness::Harness;
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
-use crate::bench::site::{Site, ended};
+use crate::bench::site::{Site, SiteOptions, ended};
 
 const SHARDS: usize = 16;
 const KEYS_MAX: u64 = 400_000;
@@ -19,7 +19,8 @@ pub fn list(harness: &Harness, keys: u64, limit: Duration, report: &mut Report) 
     // One virtual node for each shard. The small memtables make them write runs.
     let settings = format!("shards = {SHARDS}\nvnode-bits = {}\nmemtable-mib = 1\n", SHARDS.ilog2());
     let settings = settings + if has_few_cores { "share-cores = true\n" } else { "" };
-    let mut site = Site::start(harness, 1, &settings, keys.min(KEYS_MAX), limit, None)?;
+    let mut site =
+        Site::start(harness, limit, SiteOptions { nodes: 1, ..site_options(&settings, keys.min(KEYS_MAX)) })?;
     let listed = keys::load(&mut site, report).and_then(|()| site.beside_load(report, count_names));
     listed.map_err(|error| site.explain(error))
 }

@@ -17,19 +17,14 @@ mod steady;
 mod step;
 mod work;
 
-use std::fs;
-use std::path::PathBuf;
-use std::time::Instant;
-
 use clap::{Args, ValueEnum};
 
-use super::harness::interrupt::check_interrupt;
+use super::harness::Harness;
 use super::harness::resources::{ResourceOptions, Resources};
 use super::harness::table::grouped;
-use super::harness::{Harness, say};
 use super::report::Report;
-use super::site::Site;
-use crate::proc::target;
+use super::site::{Site, SiteOptions};
+use super::steps::Results;
 use moves::Fill;
 use step::Step;
 
@@ -38,7 +33,7 @@ const VNODE_KEYS: u64 = 10_000_000;
 /// The fewest that a ring of three nodes can have.
 const VNODES: u64 = 4;
 /// The smallest size that the load generator can verify.
-pub const VALUE_BYTES: usize = 24;
+const VALUE_BYTES: usize = 24;
 /// The bytes of a key on disk: record, summary entry and filter.
 const STORED_BYTES_PER_KEY: u64 = 220;
 /// The disk space needed, in copies of the data: four nodes, the backup, and two for merges.
@@ -75,6 +70,10 @@ fn large_vnodes(keys: u64) -> u64 {
     (keys / VNODE_KEYS).clamp(1, VNODES)
 }
 
+fn site_options(settings: &str, keys: u64) -> SiteOptions<'_> {
+    SiteOptions { settings, value_bytes: VALUE_BYTES, ..SiteOptions::of(keys) }
+}
+
 /// The state of one run.
 struct Run<'a> {
     harness: &'a Harness,
@@ -84,8 +83,6 @@ struct Run<'a> {
     large: Option<Site<'a>>,
     /// The fill right after the load, if it has ended.
     first_fill: Option<Fill>,
-    /// The directory for the table and the logs.
-    output: PathBuf,
 }
 
 /// Runs the chosen steps. Fails if one of them fails or does not end, or if a key is wrong, but not for a missed goal.
@@ -95,12 +92,10 @@ pub fn measure(
     options: &SizeOptions,
     report: &mut Report,
 ) -> Result<(), String> {
-    let (began, keys) = (Instant::now(), limits.keys.unwrap_or(VNODE_KEYS));
+    let keys = limits.keys.unwrap_or(VNODE_KEYS);
     let resources = Resources::new(limits, COPIES_ON_DISK * keys * STORED_BYTES_PER_KEY + (1 << 30))?;
-    let output = target().join("size");
-    let emptied = if output.exists() { fs::remove_dir_all(&output) } else { Ok(()) };
-    emptied.and_then(|()| fs::create_dir_all(&output)).map_err(|error| format!("{}: {error}", output.display()))?;
-    let mut run = Run { harness, resources: &resources, keys, large: None, first_fill: None, output };
+    let results = Results::create("size")?;
+    let mut run = Run { harness, resources: &resources, keys, large: None, first_fill: None };
     let program = harness.programs.rondo.display();
     report.note(&format!(
         "{program}: {} keys in {} of {VNODES} virtual nodes.",
@@ -108,23 +103,13 @@ pub fn measure(
         large_vnodes(keys)
     ));
 
-    let mut failed = Vec::new();
-    for step in options.steps().into_iter().take_while(|_| check_interrupt().is_ok()) {
-        let (name, elapsed) = (step.name(), began.elapsed().as_secs());
-        if step != Step::Verify && limits.skip_after.is_some_and(|limit| limit < elapsed) {
-            report.note(&format!("**`{name}` was skipped**, because of `--skip-after`."));
-            continue;
+    results.run_steps(options.steps(), limits.skip_after, report, |step, report| {
+        let done = run.perform(step, report);
+        if let Some(site) = &run.large {
+            results.write_logs(site);
         }
-        say(&format!("{name}, {elapsed} s after the start"));
-        if let Err(error) = run.perform(step, report) {
-            eprintln!("FAILED: {name}: {error}");
-            report.note(&format!("**`{name}` failed:** {}", error.lines().next().unwrap_or_default()));
-            failed.push(name);
-        }
-        run.save(report);
-    }
-    eprintln!("the run took {} s; table and logs are in {}", began.elapsed().as_secs(), run.output.display());
-    if failed.is_empty() { check_interrupt() } else { Err(format!("these steps failed: {}", failed.join(", "))) }
+        done
+    })
 }
 
 impl<'a> Run<'a> {
@@ -134,8 +119,8 @@ impl<'a> Run<'a> {
             Step::SlowLink => moves::join_over_slow_link(harness, self.keys, limit, report),
             Step::Listing => listing::list(harness, self.keys, limit, report),
             Step::Replicas => {
-                let site = self.large.insert(Site::start(harness, 3, SETTINGS, self.keys, limit, None)?);
-                site.ring_share = large_vnodes(self.keys) as f64 / VNODES as f64;
+                let site = self.large.insert(Site::start(harness, limit, site_options(SETTINGS, self.keys))?);
+                site.ring_share = Some(large_vnodes(self.keys) as f64 / VNODES as f64);
                 let fill = keys::load(site, report).and_then(|()| moves::raise_replicas(site, report));
                 self.first_fill = Some(fill.map_err(|error| site.explain(error))?);
                 Ok(())
@@ -166,16 +151,6 @@ impl<'a> Run<'a> {
             vnodes => Err(format!("the ring has split into {vnodes} virtual nodes")),
         });
         done.map_err(|error| site.explain(error))
-    }
-
-    /// Writes all that is known so far, so that a later failure loses nothing.
-    fn save(&self, report: &Report) {
-        let logs = self.large.iter().flat_map(Site::logs);
-        for (name, text) in logs.chain([("table.md".to_owned(), report.table())]) {
-            if let Err(error) = fs::write(self.output.join(&name), text) {
-                eprintln!("cannot write {name} in {}: {error}", self.output.display());
-            }
-        }
     }
 }
 

@@ -8,13 +8,13 @@ use rustix::process::Signal;
 
 use super::steady::{Rates, STEADY};
 use super::work::Work;
-use super::{SMALL_KEYSPACE, keys};
+use super::{SMALL_KEYSPACE, keys, site_options};
 use crate::bench::harness::Harness;
 use crate::bench::harness::slow_link::SlowLink;
 use crate::bench::harness::table::{Goal, Row};
 use crate::bench::harness::waiting::pause;
 use crate::bench::report::Report;
-use crate::bench::site::{Site, Took, ended, time_row};
+use crate::bench::site::{Site, SiteOptions, Took, ended, time_row};
 
 const MOVED_BYTES: &str = "rondo_repair_moved_bytes_total";
 /// The time over which the CPU of the steady load is measured.
@@ -152,7 +152,9 @@ pub fn join_beside_pauses(site: &mut Site<'_>, report: &mut Report) -> Result<()
 
 pub fn join_over_slow_link(harness: &Harness, keys: u64, limit: Duration, report: &mut Report) -> Result<(), String> {
     let link = Arc::new(SlowLink::with_rate(LINK_BYTES_A_SECOND));
-    let mut site = Site::start(harness, 1, "vnode-bits = 1\n", keys.min(LINK_KEYS_MAX), limit, Some(link))?;
+    let options =
+        SiteOptions { nodes: 1, link: Some(link), ..site_options("vnode-bits = 1\n", keys.min(LINK_KEYS_MAX)) };
+    let mut site = Site::start(harness, limit, options)?;
     let mut measure = || {
         keys::load(&mut site, report)?;
         // A scrub writes the memtable into a run.
@@ -178,9 +180,7 @@ struct Join {
 impl Join {
     /// Starts a node that will get all the keys of `source`.
     fn start(site: &mut Site<'_>, source: usize) -> Result<Join, String> {
-        let node = site.cluster.nodes.len();
-        site.cluster.join()?;
-        site.members.push(node);
+        let node = site.join()?;
         let logged = site.metric(&[source], "rondo_wal_record_bytes_total")?;
         Ok(Join { node, source, logged })
     }

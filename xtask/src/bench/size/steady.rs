@@ -31,11 +31,7 @@ pub struct Rates {
 impl Site<'_> {
     /// Starts the members that are down, and gives the work of earlier steps some time to end.
     pub fn recover(&mut self, report: &mut Report) -> Result<(), String> {
-        for node in self.members.clone() {
-            if !self.cluster.nodes[node].is_running() {
-                self.start_again(node)?;
-            }
-        }
+        self.start_members()?;
         if self.until_at_rest(self.short_limit())?.is_none() {
             eprintln!("the step begins while the nodes are not at rest");
             report.note("**A step began while the nodes were not at rest**, so it may count the work of another.");

@@ -35,11 +35,6 @@ pub enum Step {
 }
 
 impl Step {
-    /// The word in `--steps`.
-    pub fn name(self) -> String {
-        self.to_possible_value().expect("no step is hidden").get_name().to_owned()
-    }
-
     pub fn has_own_cluster(self) -> bool {
         matches!(self, Step::SlowLink | Step::Listing)
     }
