@@ -259,11 +259,6 @@ impl Cluster {
         self.directory.path().join(format!("n{index}"))
     }
 
-    /// True if no keys are moving.
-    pub fn is_ring_settled(&self) -> bool {
-        http_get(self.admins[0], "/admin/cluster").is_ok_and(|said| said.contains("\"steps_left\":0"))
-    }
-
     /// Kills and forgets the nodes from `index` on, which have left the cluster.
     pub fn remove_from(&mut self, index: usize) {
         self.nodes.drain(index..).for_each(|mut node| node.kill());

@@ -20,7 +20,6 @@ use crate::bench::harness::load_generator::{Background, number};
 use crate::bench::harness::table::grouped;
 use crate::bench::harness::waiting::{pause, wait_for};
 use crate::bench::report::Report;
-use crate::proc::output;
 use crate::servers::series;
 
 /// The key prefixes of the main load and of the client that loads new keys.
@@ -39,9 +38,8 @@ const FLOOR_SECONDS: u64 = 4;
 const HANG: Duration = Duration::from_secs(5);
 /// The node that restarts.
 const RESTARTED: usize = 1;
-/// How long the cluster may take to accept a command about a node that has just started, and a node to end after
-/// it has handed over its keys.
-const MEMBER_CHANGE_WITHIN: Duration = Duration::from_secs(20);
+/// How long a node may take to end after it has handed over its keys.
+const LEAVER_ENDS_WITHIN: Duration = Duration::from_secs(20);
 /// Directories beside those of the nodes. They are deleted after the phase, because that disturbs the disk.
 const BACKUP: &str = "backup";
 const LOST_DISK: &str = "lost-disk";
@@ -98,7 +96,7 @@ impl Run<'_> {
         let time = if phase == Phase::Steady { self.steady_time } else { self.phase_time };
         let floor_p99_millis = self.floor.measure(READS, FLOOR_SECONDS, rate)?.p99_millis;
         let gaps = HostGaps::watch();
-        let load = Background::start(&mut self.fixed_load(rate, time + self.short_wait() + self.resources.wait_limit))?;
+        let load = Background::start(&mut self.fixed_load(rate, time + self.short_wait() + self.site.limit))?;
         pause(EVENT_AFTER)?;
         let (began, event_at) = (Instant::now(), UNIX_EPOCH.elapsed().unwrap_or_default());
         let remark = event(self);
@@ -107,11 +105,12 @@ impl Run<'_> {
         _ = pause(time.saturating_sub(began.elapsed()));
         let result = load.interrupt()?;
         let host_gaps = gaps.end().count();
-        let turns = self.cluster.admins().iter().flat_map(|admin| series(*admin, "rondo_shard_longest_turn_seconds"));
+        let turns =
+            self.site.cluster.admins().iter().flat_map(|admin| series(*admin, "rondo_shard_longest_turn_seconds"));
         let longest_turn_millis = 1e3 * turns.fold(f64::NAN, f64::max);
         let surroundings = Surroundings { floor_p99_millis, host_gaps, longest_turn_millis };
         let band = Band::of(phase, &result, (phase != Phase::Steady).then_some((event_at, event_took)));
-        for leftover in [BACKUP, LOST_DISK].map(|name| self.cluster.directory.path().join(name)) {
+        for leftover in [BACKUP, LOST_DISK].map(|name| self.site.cluster.directory.path().join(name)) {
             if leftover.exists() {
                 fs::remove_dir_all(&leftover).map_err(|error| format!("{}: {error}", leftover.display()))?;
             }
@@ -129,43 +128,39 @@ impl Run<'_> {
     }
 
     pub(super) fn hang(&mut self) -> Result<String, String> {
-        self.cluster.nodes[VICTIM].signal(Signal::STOP)?;
+        self.site.cluster.nodes[VICTIM].signal(Signal::STOP)?;
         let paused = pause(HANG);
-        self.cluster.nodes[VICTIM].signal(Signal::CONT)?;
+        self.site.cluster.nodes[VICTIM].signal(Signal::CONT)?;
         paused.and_then(|()| self.until_in_sync(self.short_wait()))
     }
 
     pub(super) fn restart(&mut self) -> Result<String, String> {
-        self.cluster.nodes[RESTARTED].stop()?;
-        self.cluster.start_again(RESTARTED)?;
+        self.site.cluster.nodes[RESTARTED].stop()?;
+        self.site.start_again(RESTARTED)?;
         self.until_in_sync(self.short_wait())
     }
 
     pub(super) fn kill(&mut self) -> Result<String, String> {
-        self.cluster.nodes[VICTIM].kill();
+        self.site.kill(VICTIM);
         Ok(String::new())
     }
 
     pub(super) fn start_victim(&mut self) -> Result<String, String> {
-        self.cluster.start_again(VICTIM)?;
+        self.site.start_again(VICTIM)?;
         self.until_in_sync(self.short_wait())
     }
 
     pub(super) fn backup(&mut self) -> Result<String, String> {
-        let place = self.cluster.directory.path().join(BACKUP);
-        self.job(&["backup", "create", &format!("--to={}", place.display())], self.resources.wait_limit)
+        let place = self.site.cluster.directory.path().join(BACKUP);
+        self.job(&["backup", "create", &format!("--to={}", place.display())], self.site.limit)
     }
 
     /// Runs a command that follows a job of the first node, and cancels it after `limit`.
     pub(super) fn job(&mut self, words: &[&str], limit: Duration) -> Result<String, String> {
-        let (began, mut job) = (Instant::now(), Background::start(&mut self.command(words))?);
-        let is_done = wait_for(limit, || !job.is_running())?;
-        let (seconds, ended) = (began.elapsed().as_secs_f64(), job.end()?);
-        match ended.status.code() {
-            Some(0) => Ok(format!("done in {seconds:.0} s")),
-            Some(130) if !is_done => Ok(format!("cancelled after {seconds:.0} s")),
-            _ => Err(format!("{}: {}: {}", words[0], ended.status, String::from_utf8_lossy(&ended.stderr))),
-        }
+        let began = Instant::now();
+        let output = self.site.run(&mut self.site.admin_command(0, words), limit)?;
+        let seconds = began.elapsed().as_secs_f64();
+        Ok(if output.is_some() { format!("done in {seconds:.0} s") } else { format!("cancelled after {seconds:.0} s") })
     }
 
     pub(super) fn flood(&mut self) -> Result<String, String> {
@@ -175,7 +170,7 @@ impl Run<'_> {
 
     pub(super) fn ingest(&mut self) -> Result<String, String> {
         // More keys than it can write in the phase.
-        let mut load = self.harness.load_generator(&self.cluster, 1 << 32).writing("load");
+        let mut load = self.site.generator(1 << 32).writing("load");
         load.args(["--connections=6", "--depth=64", "--prefix", PREFIXES[1], "--record"]).arg(self.record(PREFIXES[1]));
         self.beside_second_client(&mut load, "puts")
     }
@@ -189,36 +184,34 @@ impl Run<'_> {
     }
 
     pub(super) fn wipe(&mut self) -> Result<String, String> {
-        self.cluster.nodes[VICTIM].kill();
-        let (data, lost) = (self.cluster.data_of(VICTIM), self.cluster.directory.path().join(LOST_DISK));
+        self.site.kill(VICTIM);
+        let (data, lost) = (self.site.cluster.data_of(VICTIM), self.site.cluster.directory.path().join(LOST_DISK));
         fs::rename(&data, lost).map_err(|error| format!("{}: {error}", data.display()))?;
-        self.cluster.start_again(VICTIM)?;
+        self.site.start_again(VICTIM)?;
         // A cluster that was not in sync before may never be.
-        self.until_in_sync(if self.began_in_sync { self.resources.wait_limit } else { self.short_wait() })
+        self.until_in_sync(if self.began_in_sync { self.site.limit } else { self.short_wait() })
     }
 
     pub(super) fn join(&mut self) -> Result<String, String> {
-        self.cluster.join()?;
+        self.site.join()?;
         self.move_keys(&["cluster", "add", "--yes"])
     }
 
     pub(super) fn leave(&mut self) -> Result<String, String> {
+        // The node ends by itself.
+        self.site.members.retain(|member| *member != NODES);
         let remark = self.move_keys(&["cluster", "leave", &format!("n{NODES}"), "--yes"])?;
-        let has_ended = || self.cluster.nodes.get_mut(NODES).is_none_or(|node| !node.is_running());
-        let has_ended = wait_for(MEMBER_CHANGE_WITHIN, has_ended)?;
-        self.cluster.remove_from(NODES);
+        let has_ended = || self.site.cluster.nodes.get_mut(NODES).is_none_or(|node| !node.is_running());
+        let has_ended = wait_for(LEAVER_ENDS_WITHIN, has_ended)?;
+        self.site.cluster.remove_from(NODES);
         Ok(if has_ended { remark } else { format!("{remark}; **the node did not end, and was killed**") })
     }
 
     /// Changes the ring, and waits until the keys have moved.
     fn move_keys(&mut self, words: &[&str]) -> Result<String, String> {
-        let mut refusal = String::new();
-        let is_accepted = || output(&mut self.command(words)).map_err(|error| refusal = error).is_ok();
-        if !wait_for(MEMBER_CHANGE_WITHIN, is_accepted)? {
-            return Err(refusal);
-        }
+        self.site.order(words)?;
         let began = Instant::now();
-        let have_moved = wait_for(self.resources.wait_limit, || self.cluster.is_ring_settled())?;
+        let have_moved = self.site.until(self.site.limit, || self.site.is_ring_settled())?.is_some();
         let seconds = began.elapsed().as_secs_f64();
         Ok(if have_moved {
             format!("keys moved in {seconds:.0} s")
@@ -228,7 +221,7 @@ impl Run<'_> {
     }
 
     fn until_in_sync(&self, limit: Duration) -> Result<String, String> {
-        Ok(match self.wait_until_in_sync(limit)? {
+        Ok(match self.site.until_in_sync(limit)? {
             Some(time) => format!("in sync after {:.0} s", time.as_secs_f64()),
             None => format!("**not in sync after {} s**", limit.as_secs()),
         })

@@ -9,10 +9,11 @@ use serde_json::Value;
 use super::Run;
 use super::events::PREFIXES;
 use super::scenario::READS;
-use crate::bench::harness::load_generator::{LoadGenerator, number, result_of, without_failures};
+use crate::bench::harness::load_generator::{number, result_of, without_failures};
 use crate::bench::harness::say;
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
+use crate::bench::site::time_row;
 
 /// The longest measurement of a highest rate.
 const PROBE_TIME_MAX: Duration = Duration::from_secs(5);
@@ -21,19 +22,21 @@ const SLOWEST_PUT_MILLIS_MAX: f64 = 500.0;
 const TIMELY_PERCENT_MIN: f64 = 85.0;
 
 impl Run<'_> {
-    /// Writes every key.
+    /// Writes every key, with the default quorum.
     pub(super) fn load(&mut self, report: &mut Report) -> Result<(), String> {
-        say(&format!("the load of {} keys", grouped(self.keys as i64)));
-        let result = load(&self.generator)?;
+        say(&format!("the load of {} keys", grouped(self.site.keys as i64)));
+        let mut load = self.generator.writing("load");
+        let result = without_failures(result_of(load.args(["--connections=18", "--depth=32", "--retry-for=120s"]))?)?;
         self.keep("load", &result);
-        let what = format!("a load of {} keys at the highest rate", grouped(self.keys as i64));
+        let what = format!("a load of {} keys at the highest rate", grouped(self.site.keys as i64));
         report.add_row(Row::new(what, rate_of(&result), "/s"));
         report.add_row(
-            Row::new("its slowest put", slowest_put(&result), "ms").with_goal(Goal::AtMost(SLOWEST_PUT_MILLIS_MAX)),
+            Row::new("its slowest put", number(&result["put"], "max_micros") / 1e3, "ms")
+                .with_goal(Goal::AtMost(SLOWEST_PUT_MILLIS_MAX)),
         );
         report.add_row(Row::new("its puts that were repeated", number(&result, "retries"), ""));
-        report.add_row(self.time_until_in_sync("in sync after its end", IN_SYNC_SECONDS_MAX)?);
-        self.save(report);
+        let took = self.site.until_in_sync(self.site.limit)?;
+        report.add_row(time_row("in sync after its end", took).with_goal(Goal::AtMost(IN_SYNC_SECONDS_MAX)));
         Ok(())
     }
 
@@ -73,44 +76,18 @@ impl Run<'_> {
             command.args(["--prefix", prefix, "--record"]).arg(self.record(prefix));
             checks.push((what, command));
         }
-        let mut problems = Vec::new();
-        for (what, mut command) in checks {
-            let result = result_of(command.args(["--connections=12", "--depth=32", "--retry-for=120s"]))?;
-            let [done, failed, wrong] = ["done", "failed", "wrong_keys"].map(|field| number(&result, field));
-            let what = format!("{what}, of {}", grouped((done + failed) as i64));
-            report.add_row(Row::new(&what, wrong, "").with_goal(Goal::AtMost(0.0)));
-            problems.extend((wrong != 0.0).then(|| format!("{what}: {}", result["wrong_keys_by_kind"])));
+        for (_, command) in &mut checks {
+            command.args(["--connections=12", "--depth=32", "--retry-for=120s"]);
         }
-        if problems.is_empty() { Ok(()) } else { Err(problems.join("; ")) }
+        self.site.verify(checks, report)
     }
 
     fn highest_rate(&self, reads: f64) -> Result<f64, String> {
         let mut command = self.generator.run(reads, Duration::ZERO, self.phase_time.min(PROBE_TIME_MAX));
         Ok(rate_of(&without_failures(result_of(command.args(["--connections=48", "--depth=2"]))?)?))
     }
-
-    /// Waits until the nodes are in sync, and returns the row with that time. If the wait ends first, the row has its
-    /// length, which can miss the goal but cannot meet it.
-    fn time_until_in_sync(&self, what: &str, seconds_max: f64) -> Result<Row, String> {
-        let (goal, waited) = (Goal::AtMost(seconds_max), self.resources.wait_limit.as_secs_f64());
-        if let Some(time) = self.wait_until_in_sync(self.resources.wait_limit)? {
-            return Ok(Row::new(what, time.as_secs_f64(), "s").with_goal(goal));
-        }
-        let row = Row::new(format!("{what}: **more than**"), waited, "s");
-        Ok(if seconds_max < waited { row.with_goal(goal) } else { row })
-    }
-}
-
-/// Writes each key once, with the default quorum.
-fn load(generator: &LoadGenerator) -> Result<Value, String> {
-    without_failures(result_of(generator.writing("load").args(["--connections=18", "--depth=32", "--retry-for=120s"]))?)
 }
 
 fn rate_of(result: &Value) -> f64 {
     number(result, "done") / number(result, "seconds")
-}
-
-/// In milliseconds.
-fn slowest_put(result: &Value) -> f64 {
-    number(&result["put"], "max_micros") / 1e3
 }

@@ -17,25 +17,21 @@ mod picture;
 pub mod row;
 mod scenario;
 
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
 use serde_json::Value;
 
+use super::harness::Harness;
 use super::harness::floor::Floor;
-use super::harness::interrupt::check_interrupt;
 use super::harness::load_generator::{LoadGenerator, VALUE_BYTES};
 use super::harness::process::settle;
 use super::harness::resources::{OBJECT_OVERHEAD_BYTES, ResourceOptions, Resources};
 use super::harness::table::grouped;
-use super::harness::waiting::{LOOK_INTERVAL, pause};
-use super::harness::{Harness, say};
 use super::report::Report;
-use crate::proc::target;
-use crate::servers::{Cluster, ClusterOptions, Server};
+use super::site::{Site, SiteOptions};
+use super::steps::Results;
 use phase::Phase;
 use picture::Band;
 use row::Tails;
@@ -48,8 +44,6 @@ const DATA_TO_MEMORY: u64 = 4;
 /// The disk space needed, in copies of the data: three nodes with half as much again for merges, and one copy for the
 /// backup, the lost disk or the fourth node.
 const COPIES_ON_DISK: u64 = 6;
-/// The nodes count as in sync once they have said so for this long. Their reports are up to a second old.
-const IN_SYNC_FOR: Duration = Duration::from_millis(1500);
 /// The nodes count as settled after being idle for this long.
 const QUIET_FOR: Duration = Duration::from_secs(2);
 
@@ -77,12 +71,11 @@ pub struct SloOptions {
 
 /// The state of one run.
 struct Run<'a> {
-    cluster: Cluster,
+    site: Site<'a>,
     floor: Floor,
-    harness: &'a Harness,
-    resources: &'a Resources,
+    results: &'a Results,
+    /// It knows only the nodes that have founded the cluster.
     generator: LoadGenerator,
-    keys: u64,
     /// The fixed rate, once it is known.
     rate: Option<u64>,
     rate_percent: u8,
@@ -93,8 +86,6 @@ struct Run<'a> {
     /// The latencies of the steady phase, which the others are compared with.
     steady: Option<Tails>,
     bands: Vec<Band>,
-    /// The directory for the table, the picture, the results of the load generator and the logs.
-    output: PathBuf,
 }
 
 /// Runs the chosen phases. Fails if one of them could not be measured or a key is wrong, but not for a missed goal.
@@ -104,13 +95,13 @@ pub fn measure(
     options: &SloOptions,
     report: &mut Report,
 ) -> Result<(), String> {
-    let began = Instant::now();
     let phases = options.phases()?;
     let four_times = DATA_TO_MEMORY * (limits.memory_mib << 20) / VALUE_BYTES as u64;
     let keys = limits.keys.unwrap_or(four_times);
     let disk_bytes = COPIES_ON_DISK * keys * (VALUE_BYTES as u64 + OBJECT_OVERHEAD_BYTES) + (3 << 30);
     let resources = Resources::new(limits, disk_bytes)?;
-    let mut run = Run::start(harness, &resources, options, keys)?;
+    let results = Results::create("slo")?;
+    let mut run = Run::start(harness, &resources, &results, options, keys)?;
     report.note(&format!(
         "{}: three nodes with {} MiB each and {} keys of 1 KB, which are {:.1} times that memory.",
         harness.programs.rondo.display(),
@@ -118,27 +109,15 @@ pub fn measure(
         grouped(keys as i64),
         (DATA_TO_MEMORY * keys) as f64 / four_times as f64,
     ));
-    run.load(report).map_err(|error| run.cluster.with_logs(error))?;
-    let mut failed = Vec::new();
-    for phase in phases.into_iter().take_while(|_| check_interrupt().is_ok()) {
-        let (name, elapsed) = (phase.name(), began.elapsed().as_secs());
-        if phase != Phase::Verify && limits.skip_after.is_some_and(|limit| limit < elapsed) {
-            report.note(&format!("**`{name}` was skipped**, because of `--skip-after`."));
-            continue;
-        }
-        say(&format!("{name}, {elapsed} s after the start"));
+    run.load(report).map_err(|error| run.site.explain(error))?;
+    results.run_steps(phases, limits.skip_after, report, |phase, report| {
         let measured = run.prepare(phase, report).and_then(|()| run.perform(phase, report));
-        if let Err(error) = measured.and(run.check_nodes(phase)) {
-            eprintln!("FAILED: {name}: {}", run.cluster.with_logs(error.clone()));
-            report.note(&format!("**`{name}` failed:** {}", error.trim()));
-            failed.push(name);
+        results.write_logs(&run.site);
+        if !run.bands.is_empty() {
+            results.write("slo.svg", &picture::draw(&run.bands));
         }
-        run.save(report);
-    }
-    let output = run.end();
-    write(&output.join("table.md"), &report.table());
-    eprintln!("the run took {} s; table, picture and logs are in {}", began.elapsed().as_secs(), output.display());
-    if failed.is_empty() { check_interrupt() } else { Err(format!("these phases failed: {}", failed.join(", "))) }
+        measured.and(run.site.check_members()).map_err(|error| run.site.explain(error))
+    })
 }
 
 impl SloOptions {
@@ -155,24 +134,20 @@ impl SloOptions {
 impl<'a> Run<'a> {
     fn start(
         harness: &'a Harness,
-        resources: &'a Resources,
+        resources: &Resources,
+        results: &'a Results,
         options: &SloOptions,
         keys: u64,
     ) -> Result<Run<'a>, String> {
-        let output = target().join("slo");
-        let emptied = if output.exists() { fs::remove_dir_all(&output) } else { Ok(()) };
-        let created = emptied.and_then(|()| fs::create_dir_all(&output));
-        created.map_err(|error| format!("{}: {error}", output.display()))?;
         let time = |seconds: u64| Duration::from_secs(if harness.is_quick { seconds.div_ceil(10) } else { seconds });
         let floor = Floor::start()?;
-        let (cluster, generator) = start_cluster(harness, resources, &harness.programs.rondo, keys)?;
+        let nodes = SiteOptions { nodes: NODES, memory_mib: Some(resources.memory_mib), ..SiteOptions::of(keys) };
+        let site = Site::start(harness, resources.wait_limit, nodes)?;
         Ok(Run {
-            cluster,
+            generator: site.generator(keys),
+            site,
             floor,
-            harness,
-            resources,
-            generator,
-            keys,
+            results,
             rate: options.rate,
             rate_percent: options.rate_percent,
             steady_time: time(options.steady_seconds),
@@ -180,26 +155,21 @@ impl<'a> Run<'a> {
             began_in_sync: true,
             steady: None,
             bands: Vec::new(),
-            output,
         })
     }
 
     /// Brings the cluster into the state in which `phase` begins, whatever the phases before have left behind.
     fn prepare(&mut self, phase: Phase, report: &mut Report) -> Result<(), String> {
         if phase == Phase::Return {
-            self.cluster.nodes[VICTIM].kill();
+            self.site.kill(VICTIM);
             return Ok(());
         }
-        for node in 0..self.cluster.nodes.len() {
-            if !self.cluster.nodes[node].is_running() {
-                self.cluster.start_again(node)?;
-            }
-        }
-        self.began_in_sync = self.wait_until_in_sync(self.short_wait())?.is_some();
+        self.site.start_members()?;
+        self.began_in_sync = self.site.until_in_sync(self.short_wait())?.is_some();
         if !self.began_in_sync {
             report.note(&format!("`{}` began while the nodes were not in sync.", phase.name()));
         }
-        if settle(&self.cluster.pids(), QUIET_FOR, self.resources.wait_limit).is_err() {
+        if settle(&self.site.cluster.pids(), QUIET_FOR, self.site.limit).is_err() {
             report.note(&format!("**`{}` began while merges still ran.**", phase.name()));
         }
         Ok(())
@@ -225,91 +195,19 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Fails if a node has ended although `phase` did not end it.
-    fn check_nodes(&mut self, phase: Phase) -> Result<(), String> {
-        let mut nodes = self.cluster.nodes.iter_mut().map(Server::is_running).enumerate();
-        let ended = nodes.find(|&(node, is_running)| !is_running && (phase, node) != (Phase::Kill, VICTIM));
-        ended.map_or(Ok(()), |(node, _)| Err(format!("n{node} has ended, perhaps for lack of memory")))
-    }
-
     /// The longest wait for a scrub, and for nodes that have missed only a few seconds.
     fn short_wait(&self) -> Duration {
         2 * self.phase_time
     }
 
-    /// Returns the time until all nodes were in sync; `None` if they were not within `limit`.
-    fn wait_until_in_sync(&self, limit: Duration) -> Result<Option<Duration>, String> {
-        let (began, mut since) = (Instant::now(), None);
-        loop {
-            since = self.cluster.is_in_sync().then(|| since.unwrap_or_else(|| began.elapsed()));
-            match since {
-                Some(since) if since + IN_SYNC_FOR <= began.elapsed() => return Ok(Some(since)),
-                None if limit < began.elapsed() => return Ok(None),
-                Some(_) | None => pause(LOOK_INTERVAL)?,
-            }
-        }
-    }
-
     /// The file in which the load generator records the acknowledged writes of keys with this prefix.
     fn record(&self, prefix: &str) -> PathBuf {
-        self.cluster.directory.path().join(format!("{prefix}acknowledged"))
-    }
-
-    /// A command of the program under test, for the first node.
-    fn command(&self, words: &[&str]) -> Command {
-        let mut command = Command::new(&self.harness.programs.rondo);
-        command.args(words).arg(format!("--admin={}", self.cluster.admin()));
-        command
+        self.site.cluster.directory.path().join(format!("{prefix}acknowledged"))
     }
 
     /// Keeps a result of the load generator, for `rondo-loadgen report`.
     fn keep(&self, name: &str, result: &Value) {
-        write(&self.output.join(format!("{name}.json")), &result.to_string());
-    }
-
-    /// Writes all that is known so far, so that a later failure loses nothing.
-    fn save(&self, report: &Report) {
-        write(&self.output.join("table.md"), &report.table());
-        if !self.bands.is_empty() {
-            write(&self.output.join("slo.svg"), &picture::draw(&self.bands));
-        }
-        for node in 0..self.cluster.nodes.len() {
-            let log = fs::read_to_string(self.cluster.log_of(node).0).unwrap_or_else(|error| error.to_string());
-            write(&self.output.join(format!("n{node}.log")), &log);
-        }
-    }
-
-    /// Kills the nodes, deletes their data, and returns the directory of the results.
-    fn end(mut self) -> PathBuf {
-        self.cluster.nodes.iter_mut().for_each(Server::kill);
-        self.output
-    }
-}
-
-fn start_cluster(
-    harness: &Harness,
-    resources: &Resources,
-    program: &Path,
-    keys: u64,
-) -> Result<(Cluster, LoadGenerator), String> {
-    let cluster = Cluster::start(
-        program,
-        NODES,
-        ClusterOptions {
-            settings: "redis-listen = \"\"\n".to_owned(),
-            memory_mib: Some(resources.memory_mib),
-            ..ClusterOptions::default()
-        },
-    )?;
-    cluster.wait_until_in_sync()?;
-    let generator = harness.load_generator(&cluster, keys);
-    Ok((cluster, generator))
-}
-
-/// Writes a file of results. A failure does not end the run, whose table is also printed.
-fn write(path: &Path, text: &str) {
-    if let Err(error) = fs::write(path, text) {
-        eprintln!("cannot write {}: {error}", path.display());
+        self.results.write(&format!("{name}.json"), &result.to_string());
     }
 }
 
