@@ -232,6 +232,15 @@ impl Cluster {
         Ok(())
     }
 
+    /// Changes a setting for the next start of each node.
+    pub fn set(&mut self, name: &str, value: impl Into<toml::Value>) -> Result<(), String> {
+        let mut settings: toml::Table =
+            self.options.settings.parse().map_err(|error| format!("the settings: {error}"))?;
+        settings.insert(name.to_owned(), value.into());
+        self.options.settings = settings.to_string();
+        self.write_settings()
+    }
+
     fn write_settings(&self) -> Result<(), String> {
         let file = self.settings_file();
         std::fs::write(&file, &self.options.settings).map_err(|error| format!("{}: {error}", file.display()))

@@ -20,7 +20,7 @@ use crate::bench::harness::slow_link::SlowLink;
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::harness::waiting::{pause, wait_for};
 use crate::bench::report::Report;
-use crate::servers::{Cluster, ClusterOptions, PeerRoute, Server, http_get};
+use crate::servers::{Cluster, ClusterOptions, PeerRoute, Server, http_get, series};
 
 /// The bound of steps whose work does not grow with the data, unless `--wait-seconds` is lower.
 const SHORT_LIMIT: Duration = Duration::from_secs(60);
@@ -173,7 +173,7 @@ impl<'a> Site<'a> {
     /// A command of the program under test, as a client.
     pub fn client_command(&self, words: &[&str]) -> Command {
         let mut command = Command::new(&self.harness.programs.rondo);
-        command.args(words).arg(format!("--addr={}", self.addresses().join(",")));
+        command.args(words).arg(format!("--addr={}", self.addresses().join(","))).env_remove("RONDO_ADMIN");
         command
     }
 
@@ -270,6 +270,12 @@ impl<'a> Site<'a> {
     /// Like [`Site::metric`], but waits until the shards have published all that has happened.
     pub fn final_metric(&self, nodes: &[usize], name: &str) -> Result<f64, String> {
         pause(PUBLISHED_WITHIN).and_then(|()| self.metric(nodes, name))
+    }
+
+    /// The longest turn of a shard since the start of each node that answers; NaN if none reports one.
+    pub fn longest_turn_millis(&self) -> f64 {
+        let turns = self.cluster.admins().iter().flat_map(|admin| series(*admin, "rondo_shard_longest_turn_seconds"));
+        1e3 * turns.fold(f64::NAN, f64::max)
     }
 
     pub fn pid(&self, node: usize) -> u32 {

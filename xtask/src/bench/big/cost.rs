@@ -9,8 +9,8 @@ use std::thread;
 use std::time::Instant;
 
 use super::Setup;
-use super::loaded::{CALM_RATE, CURSOR_TIME, Cost, Loaded, QUIET_FOR, keys, times};
-use super::server::LimitedServer;
+use super::kvrocks::Kvrocks;
+use super::loaded::{CALM_RATE, CURSOR_TIME, Cost, Loaded, QUIET_FOR, key_bytes, keys, times};
 use crate::bench::harness::process::settle;
 use crate::bench::harness::say;
 use crate::bench::harness::statistics::median;
@@ -35,8 +35,8 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     let kvrocks = kvrocks_bytes(setup, keys / 8).inspect_err(|why| eprintln!("SKIPPED: Kvrocks: {why}")).ok();
     thread::sleep(CURSOR_TIME.saturating_sub(loaded_at.elapsed()));
 
-    let space = compressed.key_bytes(keys);
-    report.add_row(Row::new("disk bytes of a JSON record without compression", plain.key_bytes(keys), ""));
+    let space = key_bytes(&compressed.site)?;
+    report.add_row(Row::new("disk bytes of a JSON record without compression", key_bytes(&plain.site)?, ""));
     report.add_row(Row::new("with compression", space, "").beside(kvrocks).with_goal(Goal::KvrocksTimesAtMost(1.0)));
     report.add_row(Row::new("CPU of loading a record, with merges", plain.load_micros, "us"));
     report.add_row(Row::new("with compression", compressed.load_micros, "us"));
@@ -50,7 +50,7 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     Ok(())
 }
 
-fn measure_requests(setup: &Setup<'_>, clusters: [&Loaded; 2], report: &mut Report) -> Result<(), String> {
+fn measure_requests(setup: &Setup<'_>, clusters: [&Loaded<'_>; 2], report: &mut Report) -> Result<(), String> {
     let [plain, compressed] = in_turns(setup, clusters, 1.0, None)?;
     report.add_row(Row::new("device reads of a cold quorum get", plain.device_reads, "").with_goal(Goal::AtMost(1.15)));
     report.add_row(Row::new("its CPU at the highest rate", plain.cpu_micros, "us"));
@@ -72,7 +72,7 @@ fn measure_requests(setup: &Setup<'_>, clusters: [&Loaded; 2], report: &mut Repo
 /// Measures requests with this share of gets on each cluster in turn, at `rate` or else at the highest one.
 fn in_turns<const N: usize>(
     setup: &Setup<'_>,
-    clusters: [&Loaded; N],
+    clusters: [&Loaded<'_>; N],
     reads: f64,
     rate: Option<u64>,
 ) -> Result<[Cost; N], String> {
@@ -80,7 +80,7 @@ fn in_turns<const N: usize>(
     let mut costs: [Vec<Cost>; N] = std::array::from_fn(|_| Vec::new());
     for _ in 0..TURNS {
         for (loaded, turns) in clusters.iter().zip(&mut costs) {
-            turns.push(loaded.cost(setup, reads, rate).map_err(|error| loaded.cluster.with_logs(error))?);
+            turns.push(loaded.cost(setup, reads, rate).map_err(|error| loaded.site.explain(error))?);
         }
     }
     Ok(costs.map(|turns| {
@@ -99,7 +99,7 @@ fn in_turns<const N: usize>(
 fn kvrocks_bytes(setup: &Setup<'_>, keys: u64) -> Result<f64, String> {
     let program = setup.options.kvrocks.as_deref().unwrap_or(Path::new("kvrocks"));
     output(Command::new(program).arg("--version"))?;
-    let server = LimitedServer::kvrocks(
+    let server = Kvrocks::start(
         program,
         setup.resources.memory_mib.max(1024),
         "rocksdb.compression snappy\nrocksdb.compression_start_level 0\n",

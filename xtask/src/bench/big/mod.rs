@@ -5,6 +5,7 @@
 
 mod burst;
 mod cost;
+mod kvrocks;
 mod large_shard;
 mod loaded;
 mod mongodb;
@@ -13,7 +14,6 @@ mod one_shard;
 mod overwrites;
 mod quorum;
 mod scaling;
-mod server;
 
 use std::path::PathBuf;
 
@@ -24,6 +24,7 @@ use super::harness::interrupt::check_interrupt;
 use super::harness::load_generator::VALUE_BYTES;
 use super::harness::resources::{OBJECT_OVERHEAD_BYTES, ResourceOptions, Resources};
 use super::report::Report;
+use super::site::{Site, SiteOptions};
 use large_shard::{LargeShard, StoredForm};
 
 /// The number of keys without `--keys`.
@@ -128,6 +129,18 @@ struct Setup<'a> {
     mix_seconds: u64,
 }
 
+impl<'a> Setup<'a> {
+    /// Starts nodes with the memory limit of the run, unless `options` have another.
+    fn site(&self, options: SiteOptions<'_>) -> Result<Site<'a>, String> {
+        let memory_mib = options.memory_mib.or(Some(self.resources.memory_mib));
+        Site::start(self.harness, self.resources.wait_limit, SiteOptions { memory_mib, ..options })
+    }
+
+    fn one_shard(&self) -> Result<Site<'a>, String> {
+        self.site(SiteOptions { nodes: 1, settings: "shards = 1\n", ..SiteOptions::of(self.keys) })
+    }
+}
+
 /// Adds the chosen rows. A part that fails does not prevent the later ones.
 pub fn measure(
     harness: &Harness,
@@ -161,17 +174,17 @@ pub fn measure(
 fn measure_plain_shard(setup: &Setup<'_>, report: &mut Report) -> Result<(), String> {
     let mut shard = LargeShard::load(setup, 10 * setup.options.scaling_keys, StoredForm::Plain)?;
     if setup.options.wants(Rows::Scaling) {
-        scaling::measure(setup, &mut shard, report).map_err(|error| shard.server.explain(&error))?;
+        scaling::measure(setup, &mut shard, report).map_err(|error| shard.site.explain(error))?;
     }
     if setup.options.wants(Rows::Overwrites) {
-        overwrites::measure(setup, &mut shard, "plain", report).map_err(|error| shard.server.explain(&error))?;
+        overwrites::measure(setup, &mut shard, "plain", report).map_err(|error| shard.site.explain(error))?;
     }
-    shard.verify(setup, report)
+    shard.verify(report)
 }
 
 fn measure_compressed_shard(setup: &Setup<'_>, report: &mut Report) -> Result<(), String> {
     let mut shard = LargeShard::load(setup, 10 * setup.options.scaling_keys, StoredForm::CompressedAndEncrypted)?;
     let measured = overwrites::measure(setup, &mut shard, "compressed and encrypted", report);
-    measured.map_err(|error| shard.server.explain(&error))?;
-    shard.verify(setup, report)
+    measured.map_err(|error| shard.site.explain(error))?;
+    shard.verify(report)
 }

@@ -9,7 +9,6 @@ use serde_json::Value;
 
 use super::Setup;
 use super::loaded::{CALM_RATE, QUIET_FOR};
-use super::server::LimitedServer;
 use crate::bench::harness::floor::Floor;
 use crate::bench::harness::host_gaps::HostGaps;
 use crate::bench::harness::load_generator::{number, result_of, without_failures};
@@ -17,6 +16,7 @@ use crate::bench::harness::process::settle;
 use crate::bench::harness::say;
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::report::Report;
+use crate::bench::site::Site;
 use crate::proc::output;
 
 const READS: f64 = 0.9;
@@ -28,21 +28,21 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     let [own, other, ..] = core_affinity::get_core_ids().unwrap_or_default()[..] else {
         return Err("`core` needs two cores".to_owned());
     };
-    let server = LimitedServer::rondo(&setup.harness.programs.rondo, setup.resources.memory_mib, "shards = 1\n")?;
-    measure_server(setup, &server, [own.id, other.id], report).map_err(|error| server.explain(&error))
+    let site = setup.one_shard()?;
+    measure_server(setup, &site, [own.id, other.id], report).map_err(|error| site.explain(error))
 }
 
 fn measure_server(
     setup: &Setup<'_>,
-    server: &LimitedServer,
+    site: &Site<'_>,
     [own, other]: [usize; 2],
     report: &mut Report,
 ) -> Result<(), String> {
     say(&format!("one core: loading {} keys", setup.keys));
-    let generator = server.load_generator(setup.harness, setup.keys);
+    let generator = site.generator(setup.keys);
     generator.load()?;
-    settle(&server.pids(), QUIET_FOR, setup.resources.wait_limit)?;
-    let (own, pid) = (own.to_string(), server.pids()[0].to_string());
+    settle(&[site.pid(0)], QUIET_FOR, setup.resources.wait_limit)?;
+    let (own, pid) = (own.to_string(), site.pid(0).to_string());
     output(Command::new("taskset").args(["--all-tasks", "--cpu-list", "--pid", &own, &pid]))?;
     let mix = |seconds: u64, pace: &str| {
         let mut run = generator.run(READS, Duration::from_secs(1), Duration::from_secs(seconds));
@@ -70,7 +70,7 @@ fn measure_server(
     let result = mix(setup.mix_seconds, &format!("--rate={rate}"))?;
     let (gaps, seconds) = (gaps.end(), p99_of_seconds(&result));
     let slow = seconds.iter().filter(|(_, millis)| P99_MILLIS_MAX < *millis).count();
-    let turn = server.series("rondo_shard_longest_turn_seconds").into_iter().fold(f64::NAN, f64::max);
+    let turn = site.longest_turn_millis();
     let what = format!("P99 of gets at {} a second, for {} s", grouped(rate as i64), setup.mix_seconds);
     let worst = seconds.iter().map(|(_, millis)| *millis).fold(f64::NAN, f64::max);
     let (disturbed, calm): (Vec<_>, Vec<_>) = seconds.iter().partition(|(time, _)| gaps.disturb(time.clone(), SHARE));
@@ -82,7 +82,7 @@ fn measure_server(
     report.add_row(Row::new("the longest gap", gaps.longest_millis(), "ms"));
     report.add_row(Row::new("seconds with a gap or its backlog", disturbed.len() as f64, ""));
     report.add_row(Row::new("P99 of the worst other second", worst_calm, "ms"));
-    report.add_row(Row::new("longest turn, the load included", 1e3 * turn, "ms").with_goal(Goal::AtMost(2.0)));
+    report.add_row(Row::new("longest turn, the load included", turn, "ms").with_goal(Goal::AtMost(2.0)));
     generator.expect_all_keys()
 }
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-use super::server::LimitedServer;
+use super::kvrocks::Kvrocks;
 use super::{KEY_BYTES, Rows, Setup};
 use crate::bench::harness::load_generator::{LoadGenerator, VALUE_BYTES, number};
 use crate::bench::harness::process::{QUIET_FOR, Usage, device_reads, settle};
@@ -15,6 +15,14 @@ use crate::bench::report::Report;
 use crate::proc::output;
 
 const CONNECTIONS: usize = 64;
+
+/// The server that is measured.
+struct Measured<'a> {
+    name: &'static str,
+    pids: [u32; 1],
+    directory: &'a Path,
+    generator: LoadGenerator,
+}
 
 /// The figures of one server. Those that were not asked for are `None`.
 #[derive(Default)]
@@ -46,7 +54,7 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
         report.note(&format!("**Figures of Kvrocks are missing:** {why}"));
     }
 
-    let server = LimitedServer::rondo(&setup.harness.programs.rondo, setup.resources.memory_mib, "shards = 1\n")?;
+    let site = setup.one_shard()?;
     report.note(&format!(
         "{} keys of 1 KB, uniformly chosen; each server is limited to {} MiB. rondo has one shard and default settings, and syncs \
          each put before it answers. Device reads are those of the whole disk.",
@@ -56,9 +64,11 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     if setup.keys * (VALUE_BYTES as u64 + OBJECT_OVERHEAD_BYTES) < 8 * (setup.resources.memory_mib << 20) {
         report.note("**The data is less than eight times the memory**, so many gets are not cold.");
     }
-    let measured = measure_server(setup, ("rondo", &server), &mut ours);
+    let directory = site.cluster.directory.path();
+    let server = Measured { name: "rondo", pids: [site.pid(0)], directory, generator: site.generator(setup.keys) };
+    let measured = measure_server(setup, &server, &mut ours);
     add_rows(&ours, &theirs, report);
-    measured.map_err(|error| server.explain(&error))
+    measured.map_err(|error| site.explain(error))
 }
 
 fn measure_kvrocks(setup: &Setup<'_>, figures: &mut Figures, report: &mut Report) -> Result<(), String> {
@@ -72,47 +82,44 @@ fn measure_kvrocks(setup: &Setup<'_>, figures: &mut Figures, report: &mut Report
     let (version, cache) = (String::from_utf8_lossy(&version), setup.resources.memory_mib / 4);
     report.note(&format!("{}: block cache of {cache} MiB, no compression, puts are not synced.", version.trim()));
     // The values are random.
-    let server = LimitedServer::kvrocks(&program, setup.resources.memory_mib, "rocksdb.compression no\n")?;
-    let measured = measure_server(setup, ("Kvrocks", &server), figures);
-    measured.map_err(|error| server.explain(&error))
+    let server = Kvrocks::start(&program, setup.resources.memory_mib, "rocksdb.compression no\n")?;
+    let generator = server.load_generator(setup.harness, setup.keys);
+    let measured = Measured { name: "Kvrocks", pids: server.pids(), directory: server.directory.path(), generator };
+    measure_server(setup, &measured, figures).map_err(|error| server.explain(&error))
 }
 
 /// Loads the server and fills in the chosen `figures` one by one.
-fn measure_server(
-    setup: &Setup<'_>,
-    (name, server): (&str, &LimitedServer),
-    figures: &mut Figures,
-) -> Result<(), String> {
+fn measure_server(setup: &Setup<'_>, server: &Measured<'_>, figures: &mut Figures) -> Result<(), String> {
     let options = setup.options;
-    let generator = server.load_generator(setup.harness, setup.keys);
+    let name = server.name;
     say(&format!("{name}: loading {} keys", setup.keys));
-    figures.load = Some(load(setup, server, &generator)?).filter(|_| options.wants(Rows::Load));
+    figures.load = Some(load(setup, server)?).filter(|_| options.wants(Rows::Load));
     if options.wants(Rows::Get) {
         say(&format!("{name}: cold gets"));
-        figures.gets = Some(gets(setup, server, &generator)?);
+        figures.gets = Some(gets(setup, server)?);
     }
     Ok(())
 }
 
-fn load(setup: &Setup<'_>, server: &LimitedServer, generator: &LoadGenerator) -> Result<Load, String> {
+fn load(setup: &Setup<'_>, server: &Measured<'_>) -> Result<Load, String> {
     let (keys, began) = (setup.keys as f64, Instant::now());
-    generator.load()?;
+    server.generator.load()?;
     let rate = keys / began.elapsed().as_secs_f64();
     say(&format!("the time until merges have settled, after a load at {rate:.0} keys a second"));
-    let settled_rate = keys / (settle(&server.pids(), QUIET_FOR, setup.resources.wait_limit)? - began).as_secs_f64();
+    let settled_rate = keys / (settle(&server.pids, QUIET_FOR, setup.resources.wait_limit)? - began).as_secs_f64();
     let bytes = keys * (KEY_BYTES + VALUE_BYTES) as f64;
-    let written = Usage::of(&server.pids())?.written_bytes / bytes;
+    let written = Usage::of(&server.pids)?.written_bytes / bytes;
     Ok(Load { rate, settled_rate, written })
 }
 
-fn gets(setup: &Setup<'_>, server: &LimitedServer, generator: &LoadGenerator) -> Result<Gets, String> {
+fn gets(setup: &Setup<'_>, server: &Measured<'_>) -> Result<Gets, String> {
     // Warm-up: fills the caches and makes Kvrocks open its files.
-    generator.closed_loop(1.0, CONNECTIONS, setup.case_seconds.div_ceil(2))?;
-    let so_far = || Usage::of(&server.pids()).map(|usage| (usage.cpu_micros, device_reads(server.directory.path())));
+    server.generator.closed_loop(1.0, CONNECTIONS, setup.case_seconds.div_ceil(2))?;
+    let so_far = || Usage::of(&server.pids).map(|usage| (usage.cpu_micros, device_reads(server.directory)));
     let before = so_far()?;
-    let many = generator.closed_loop(1.0, CONNECTIONS, setup.case_seconds)?;
+    let many = server.generator.closed_loop(1.0, CONNECTIONS, setup.case_seconds)?;
     let (after, done) = (so_far()?, number(&many, "done"));
-    let lone = generator.closed_loop(1.0, 1, setup.case_seconds)?;
+    let lone = server.generator.closed_loop(1.0, 1, setup.case_seconds)?;
     Ok(Gets {
         rate: number(&many["get"], "per_second"),
         cpu_micros: (after.0 - before.0) / done,

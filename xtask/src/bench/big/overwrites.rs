@@ -26,22 +26,22 @@ struct OverwriteRound {
 
 pub(super) fn measure(
     setup: &Setup<'_>,
-    shard: &mut LargeShard,
+    shard: &mut LargeShard<'_>,
     form: &str,
     report: &mut Report,
 ) -> Result<(), String> {
-    shard.restart_with_cache(setup, ORDERED_CACHE_MIB)?;
-    let loaded_bytes = shard.metric("rondo_store_disk_bytes");
+    shard.restart_with_cache(ORDERED_CACHE_MIB)?;
+    let loaded_bytes = shard.metric("rondo_store_disk_bytes")?;
     let key_bytes = loaded_bytes / shard.keys as f64;
     let what = format!("{} keys of 200 B, {form}: disk bytes of a key after the load", grouped(shard.keys as i64));
     report.add_row(Row::new(what, key_bytes, "B"));
 
     overwrite(setup, shard, WARMUP_PUTS_A_KEY)?;
-    let before = Usage::of(&shard.server.pids())?;
-    let logged_before = shard.metric("rondo_wal_written_bytes_total");
+    let before = Usage::of(&[shard.site.pid(0)])?;
+    let logged_before = shard.metric("rondo_wal_written_bytes_total")?;
     let rounds = overwrite(setup, shard, MEASURED_PUTS_A_KEY)?;
-    let after = Usage::of(&shard.server.pids())?;
-    let logged = shard.metric("rondo_wal_written_bytes_total") - logged_before;
+    let after = Usage::of(&[shard.site.pid(0)])?;
+    let logged = shard.metric("rondo_wal_written_bytes_total")? - logged_before;
 
     let puts: f64 = rounds.iter().map(|round| round.puts).sum();
     let written = after.written_bytes - before.written_bytes - logged;
@@ -59,15 +59,15 @@ pub(super) fn measure(
     Ok(())
 }
 
-fn overwrite(setup: &Setup<'_>, shard: &LargeShard, puts_a_key: f64) -> Result<Vec<OverwriteRound>, String> {
+fn overwrite(setup: &Setup<'_>, shard: &LargeShard<'_>, puts_a_key: f64) -> Result<Vec<OverwriteRound>, String> {
     let mut rounds = Vec::new();
     let mut left = puts_a_key * shard.keys as f64;
     while 0.0 < left {
         let mut run = shard.generator.run(0.0, Duration::ZERO, Duration::from_secs(setup.case_seconds));
         run.args(["--connections=16", "--depth=32", "--timeout=60s", "--retry-for=120s"]);
         let puts = number(&without_failures(result_of(&mut run)?)?, "done");
-        let disk_bytes = shard.metric("rondo_store_disk_bytes");
-        rounds.push(OverwriteRound { puts, disk_bytes, runs_a_key: shard.metric("rondo_store_runs_per_key") });
+        let disk_bytes = shard.metric("rondo_store_disk_bytes")?;
+        rounds.push(OverwriteRound { puts, disk_bytes, runs_a_key: shard.metric("rondo_store_runs_per_key")? });
         left -= puts;
         say(&format!("overwrites: {:.0} left, {:.2} GB on disk", left.max(0.0), disk_bytes / 1e9));
     }

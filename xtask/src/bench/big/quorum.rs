@@ -11,8 +11,8 @@ use serde_json::Value;
 use super::Setup;
 use super::loaded::{CALM_RATE, CONNECTIONS, Loaded};
 use crate::bench::harness::floor::Floor;
-use crate::bench::harness::load_generator::{LoadGenerator, number, result_of, without_failures};
-use crate::bench::harness::process::Usage;
+use crate::bench::harness::load_generator::{number, result_of, without_failures};
+use crate::bench::harness::process::with_cpu;
 use crate::bench::harness::say;
 use crate::bench::harness::statistics::median;
 use crate::bench::harness::table::{Goal, Row, grouped};
@@ -29,7 +29,7 @@ type Both = [f64; 2];
 struct Contest<'a> {
     setup: &'a Setup<'a>,
     /// This version, and perhaps the other program.
-    clusters: Vec<Loaded>,
+    clusters: Vec<Loaded<'a>>,
     report: &'a mut Report,
 }
 
@@ -50,7 +50,7 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     contest.fixed_rate(&floor, 2 * CALM_RATE, 1.5)?;
     contest.rate_within_objective()?;
     contest.highest_rate()?;
-    contest.verify()
+    contest.clusters[0].generator.expect_all_keys()
 }
 
 impl Contest<'_> {
@@ -77,9 +77,9 @@ impl Contest<'_> {
     }
 
     /// The CPU of a request, the medians of gets and puts, and the P99 of gets, at `rate` with random arrivals.
-    fn mix_at(&self, loaded: &Loaded, rate: f64) -> Result<[f64; 4], String> {
+    fn mix_at(&self, loaded: &Loaded<'_>, rate: f64) -> Result<[f64; 4], String> {
         let arguments = format!("--connections={CONNECTIONS} --rate={rate} --arrivals=poisson");
-        let (result, cpu_micros) = self.run(loaded, &loaded.generator, MIX_READS, &arguments)?;
+        let (result, cpu_micros) = self.run(loaded, MIX_READS, &arguments)?;
         let p99_millis = number(&result["get"], "p99_micros") / 1e3;
         Ok([cpu_micros, median_millis(&result["get"]), median_millis(&result["put"]), p99_millis])
     }
@@ -103,9 +103,9 @@ impl Contest<'_> {
         let reads = self.once(|loaded| {
             let twice = 2.0 * self.full_rate(loaded, 1.0)?;
             let mut run = loaded.generator.run(1.0, Duration::ZERO, self.case_time());
-            let before = loaded.device_reads();
+            let before = loaded.device_reads()?;
             let result = result_of(run.args([format!("--connections={CONNECTIONS}"), format!("--rate={twice}")]))?;
-            Ok((loaded.device_reads() - before) / number(&result, "done"))
+            Ok((loaded.device_reads()? - before) / number(&result, "done"))
         })?;
         let what = "device reads of a get, at twice the highest rate of gets";
         self.report.add_row(Row::new(what, reads[0], "").with_goal(Goal::AtMost(1.15)));
@@ -113,33 +113,19 @@ impl Contest<'_> {
         Ok(())
     }
 
-    fn full_rate(&self, loaded: &Loaded, reads: f64) -> Result<f64, String> {
+    fn full_rate(&self, loaded: &Loaded<'_>, reads: f64) -> Result<f64, String> {
         let arguments = format!("--connections={CONNECTIONS} --depth={FULL_DEPTH}");
-        let (result, _) = self.run(loaded, &loaded.generator, reads, &arguments)?;
+        let (result, _) = self.run(loaded, reads, &arguments)?;
         Ok(number(&result, "done") / number(&result, "seconds"))
     }
 
-    fn verify(&mut self) -> Result<(), String> {
-        say("every key");
-        let result = self.clusters[0].generator.verify(None)?;
-        let wrong = self.setup.pair_keys as f64 - number(&result, "done") + number(&result, "wrong_keys");
-        self.report.add_row(Row::new("keys that are missing or damaged", wrong, "").with_goal(Goal::AtMost(0.0)));
-        if wrong == 0.0 { Ok(()) } else { Err(format!("keys are wrong: {}", result["wrong_keys_by_kind"])) }
-    }
-
     /// Runs one case, in which no request may fail. Returns its result, and the CPU of all nodes for a request.
-    fn run(
-        &self,
-        loaded: &Loaded,
-        generator: &LoadGenerator,
-        reads: f64,
-        arguments: &str,
-    ) -> Result<(Value, f64), String> {
-        let (mut run, pids) = (generator.run(reads, Duration::ZERO, self.case_time()), loaded.cluster.pids());
-        let before = Usage::of(&pids)?;
-        let result = without_failures(result_of(run.args(arguments.split_whitespace()))?)?;
-        let cpu_micros = (Usage::of(&pids)?.cpu_micros - before.cpu_micros) / number(&result, "done");
-        Ok((result, cpu_micros))
+    fn run(&self, loaded: &Loaded<'_>, reads: f64, arguments: &str) -> Result<(Value, f64), String> {
+        let mut run = loaded.generator.run(reads, Duration::ZERO, self.case_time());
+        let run = || without_failures(result_of(run.args(arguments.split_whitespace()))?);
+        let (result, cpu_micros) = with_cpu(&loaded.site.cluster.pids(), run)?;
+        let done = number(&result, "done");
+        Ok((result, cpu_micros / done))
     }
 
     fn case_time(&self) -> Duration {
@@ -147,22 +133,25 @@ impl Contest<'_> {
     }
 
     /// Measures `N` figures on each cluster.
-    fn each<const N: usize>(&self, measure: impl Fn(&Loaded) -> Result<[f64; N], String>) -> Result<[Both; N], String> {
+    fn each<const N: usize>(
+        &self,
+        measure: impl Fn(&Loaded<'_>) -> Result<[f64; N], String>,
+    ) -> Result<[Both; N], String> {
         let mut figures = [[f64::NAN; 2]; N];
         for (index, loaded) in self.clusters.iter().enumerate() {
-            let found = measure(loaded).map_err(|error| loaded.cluster.with_logs(error))?;
+            let found = measure(loaded).map_err(|error| loaded.site.explain(error))?;
             figures.iter_mut().zip(found).for_each(|(both, figure)| both[index] = figure);
         }
         Ok(figures)
     }
 
-    fn once(&self, measure: impl Fn(&Loaded) -> Result<f64, String>) -> Result<Both, String> {
+    fn once(&self, measure: impl Fn(&Loaded<'_>) -> Result<f64, String>) -> Result<Both, String> {
         self.each(|loaded| Ok([measure(loaded)?])).map(|[both]| both)
     }
 
     fn in_turns<const N: usize>(
         &self,
-        measure: impl Fn(&Loaded) -> Result<[f64; N], String>,
+        measure: impl Fn(&Loaded<'_>) -> Result<[f64; N], String>,
     ) -> Result<[Both; N], String> {
         Ok(medians(&(0..TURNS).map(|_| self.each(&measure)).collect::<Result<Vec<_>, _>>()?))
     }

@@ -4,7 +4,7 @@
 use super::Setup;
 use super::large_shard::{LargeShard, StoredForm};
 use crate::bench::harness::load_generator::number;
-use crate::bench::harness::process::Usage;
+use crate::bench::harness::process::with_cpu;
 use crate::bench::harness::say;
 use crate::bench::harness::statistics::median;
 use crate::bench::harness::table::{Goal, Row, grouped};
@@ -15,11 +15,11 @@ const TURNS: usize = 7;
 /// So small that nearly all gets are cold at both sizes.
 const CACHE_MIB: u64 = 16;
 
-pub(super) fn measure(setup: &Setup<'_>, large: &mut LargeShard, report: &mut Report) -> Result<(), String> {
+pub(super) fn measure(setup: &Setup<'_>, large: &mut LargeShard<'_>, report: &mut Report) -> Result<(), String> {
     let mut small = LargeShard::load(setup, setup.options.scaling_keys, StoredForm::Plain)?;
     // After a restart, the memory that the allocator retains from the load is not counted.
-    small.restart_with_cache(setup, CACHE_MIB)?;
-    large.restart_with_cache(setup, CACHE_MIB)?;
+    small.restart_with_cache(CACHE_MIB)?;
+    large.restart_with_cache(CACHE_MIB)?;
     let each = (fixed_memory_bytes(large)? - fixed_memory_bytes(&small)?) / (large.keys - small.keys) as f64;
     report.add_row(Row::new("resident memory for each further key", each, "B").with_goal(Goal::AtMost(5.0)));
 
@@ -29,7 +29,7 @@ pub(super) fn measure(setup: &Setup<'_>, large: &mut LargeShard, report: &mut Re
     for (index, shard) in [&small, &*large].into_iter().enumerate() {
         let what = format!("CPU of a cold get with {} keys of 200 B", grouped(shard.keys as i64));
         report.add_row(Row::new(what, median(turns.iter().map(|turn| turn[index]).collect()), "us"));
-        report.add_row(Row::new("runs that cover a key", shard.metric("rondo_store_runs_per_key"), ""));
+        report.add_row(Row::new("runs that cover a key", shard.metric("rondo_store_runs_per_key")?, ""));
     }
     let ratio = median(turns.iter().map(|[small, large]| large / small).collect());
     report
@@ -38,14 +38,13 @@ pub(super) fn measure(setup: &Setup<'_>, large: &mut LargeShard, report: &mut Re
 }
 
 /// The resident memory without memtables and object cache.
-fn fixed_memory_bytes(shard: &LargeShard) -> Result<f64, String> {
-    let resident = crate::proc::number(shard.server.pids()[0], "status", "RssAnon:")? << 10;
-    let variable = ["rondo_memtable_bytes", "rondo_cache_bytes"].iter().flat_map(|name| shard.server.series(name));
-    Ok(resident as f64 - variable.sum::<f64>())
+fn fixed_memory_bytes(shard: &LargeShard<'_>) -> Result<f64, String> {
+    let resident = crate::proc::number(shard.site.pid(0), "status", "RssAnon:")? << 10;
+    Ok(resident as f64 - shard.metric("rondo_memtable_bytes")? - shard.metric("rondo_cache_bytes")?)
 }
 
-fn get_micros(setup: &Setup<'_>, shard: &LargeShard) -> Result<f64, String> {
-    let before = Usage::of(&shard.server.pids())?;
-    let gets = number(&shard.generator.closed_loop(1.0, CONNECTIONS, setup.case_seconds)?, "done");
-    Ok((Usage::of(&shard.server.pids())?.cpu_micros - before.cpu_micros) / gets)
+fn get_micros(setup: &Setup<'_>, shard: &LargeShard<'_>) -> Result<f64, String> {
+    let gets = || shard.generator.closed_loop(1.0, CONNECTIONS, setup.case_seconds);
+    let (result, cpu_micros) = with_cpu(&[shard.site.pid(0)], gets)?;
+    Ok(cpu_micros / number(&result, "done"))
 }

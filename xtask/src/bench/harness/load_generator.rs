@@ -115,16 +115,9 @@ impl LoadGenerator {
         Ok(number(&result_of(search.args(arguments.split_whitespace()))?, "peak_per_second"))
     }
 
-    /// Checks that all keys hold an intact value, or that the keys of `record` hold their last acknowledged write.
-    pub fn verify(&self, record: Option<&Path>) -> Result<Value, String> {
-        let mut command = self.command("verify");
-        command.args(["--connections=8", "--depth=16", "--retry-for=120s"]);
-        result_of(command.args(record.into_iter().flat_map(|record| [Path::new("--record"), record])))
-    }
-
     /// Fails unless every key holds an intact value.
     pub fn expect_all_keys(&self) -> Result<(), String> {
-        let result = self.verify(None)?;
+        let result = result_of(self.command("verify").args(["--connections=8", "--depth=16", "--retry-for=120s"]))?;
         let wrong = self.keys as f64 - number(&result, "done") + number(&result, "wrong_keys");
         if wrong == 0.0 { Ok(()) } else { Err(format!("{wrong} keys are wrong: {}", result["wrong_keys_by_kind"])) }
     }

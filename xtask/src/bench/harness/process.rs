@@ -49,6 +49,13 @@ impl Usage {
     }
 }
 
+/// Runs `work`. Returns its result, and the CPU that the processes have used meanwhile, in microseconds.
+pub fn with_cpu<T>(pids: &[u32], work: impl FnOnce() -> Result<T, String>) -> Result<(T, f64), String> {
+    let before = Usage::of(pids)?;
+    let result = work()?;
+    Ok((result, Usage::of(pids)?.cpu_micros - before.cpu_micros))
+}
+
 /// The number of reads, by all processes, from the device that holds `directory`. NaN if it is not a block device.
 pub fn device_reads(directory: &Path) -> f64 {
     let reads = || {

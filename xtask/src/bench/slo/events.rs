@@ -20,7 +20,6 @@ use crate::bench::harness::load_generator::{Background, number};
 use crate::bench::harness::table::grouped;
 use crate::bench::harness::waiting::{pause, wait_for};
 use crate::bench::report::Report;
-use crate::servers::series;
 
 /// The key prefixes of the main load and of the client that loads new keys.
 pub(super) const PREFIXES: [&str; 2] = ["key-", "new-"];
@@ -105,9 +104,7 @@ impl Run<'_> {
         _ = pause(time.saturating_sub(began.elapsed()));
         let result = load.interrupt()?;
         let host_gaps = gaps.end().count();
-        let turns =
-            self.site.cluster.admins().iter().flat_map(|admin| series(*admin, "rondo_shard_longest_turn_seconds"));
-        let longest_turn_millis = 1e3 * turns.fold(f64::NAN, f64::max);
+        let longest_turn_millis = self.site.longest_turn_millis();
         let surroundings = Surroundings { floor_p99_millis, host_gaps, longest_turn_millis };
         let band = Band::of(phase, &result, (phase != Phase::Steady).then_some((event_at, event_took)));
         for leftover in [BACKUP, LOST_DISK].map(|name| self.site.cluster.directory.path().join(name)) {

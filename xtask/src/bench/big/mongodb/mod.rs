@@ -24,13 +24,14 @@ use serde::Deserialize;
 use super::Setup;
 use super::loaded::{CURSOR_TIME, QUIET_FOR, key_bytes};
 use crate::bench::harness::dialogue::Dialogue;
-use crate::bench::harness::process::{Usage, settle};
+use crate::bench::harness::process::{settle, with_cpu};
 use crate::bench::harness::statistics::median;
 use crate::bench::harness::table::{Goal, Row, grouped};
 use crate::bench::harness::{go, say};
 use crate::bench::report::Report;
+use crate::bench::site::SiteOptions;
 use crate::proc::output;
-use crate::servers::{Cluster, ClusterOptions, Server};
+use crate::servers::Server;
 use replica_set::ReplicaSet;
 
 const SOURCES: [&str; 3] = ["main.go", "mongodb.go", "rondo.go"];
@@ -72,25 +73,16 @@ pub(super) fn measure(setup: &Setup<'_>, report: &mut Report) -> Result<(), Stri
     let driver = ("go.mongodb.org/mongo-driver", "golang-mongodb-mongo-driver-dev");
     let program = go::build(directory.path(), &sources, &[driver])?;
 
-    let mut cluster = Cluster::start(
-        &setup.harness.programs.rondo,
-        3,
-        ClusterOptions {
-            settings: "redis-listen = \"\"\n".to_owned(),
-            memory_mib: Some(memory_mib),
-            ..ClusterOptions::default()
-        },
-    )?;
-    cluster.wait_until_in_sync()?;
-    let ours = Store::load("rondo", &mut cluster.nodes, &program, setup)?.program;
+    let mut site = setup.site(SiteOptions::of(keys))?;
+    let ours = Store::load("rondo", &mut site.cluster.nodes, &program, setup)?.program;
     let (loaded_at, mut set) = (Instant::now(), ReplicaSet::start(mongod, memory_mib)?);
     let mut theirs = Store::load("mongodb", &mut set.members, &program, setup)?;
     thread::sleep(CURSOR_TIME.saturating_sub(loaded_at.elapsed()));
-    report.add_row(Row::new("rondo: bytes of a copy, without the log", key_bytes(&cluster, keys), ""));
+    report.add_row(Row::new("rondo: bytes of a copy, without the log", key_bytes(&site)?, ""));
     let bytes = theirs.program.ask::<f64>("bytes")? / keys as f64;
     report.add_row(Row::new("mongodb: bytes of a copy, without journal and oplog", bytes, ""));
 
-    let mut stores = [Store { name: "rondo", nodes: &mut cluster.nodes, program: ours }, theirs];
+    let mut stores = [Store { name: "rondo", nodes: &mut site.cluster.nodes, program: ours }, theirs];
     compare(&mut stores, setup.case_seconds, report)?;
     for store in &mut stores {
         store.suffer_faults(report)?;
@@ -110,14 +102,11 @@ fn compare(stores: &mut [Store<'_>; 2], seconds: u64, report: &mut Report) -> Re
     let mut turns: [Vec<[f64; 3]>; 2] = Default::default();
     for index in (0..=TURNS).flat_map(|_| 0..2) {
         let store = &mut stores[index];
-        let pids = store.pids();
-        let before = Usage::of(&pids)?;
-        let mix: Mix = store.program.ask(&format!("mix {RATE} {seconds}"))?;
+        let (mix, cpu_micros) = with_cpu(&store.pids(), || store.program.ask::<Mix>(&format!("mix {RATE} {seconds}")))?;
         if mix.failed != 0.0 {
             return Err(format!("{}: {} requests have failed without a fault", store.name, mix.failed));
         }
-        let cpu_micros = (Usage::of(&pids)?.cpu_micros - before.cpu_micros) / mix.done;
-        turns[index].push([cpu_micros, mix.get_p99_millis, mix.put_p99_millis]);
+        turns[index].push([cpu_micros / mix.done, mix.get_p99_millis, mix.put_p99_millis]);
     }
     let figures = [("CPU of a request", "us"), ("P99 of gets", "ms"), ("P99 of puts", "ms")];
     for (store, turns) in stores.iter().zip(turns) {
