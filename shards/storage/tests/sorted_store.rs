@@ -110,6 +110,38 @@ fn a_scan_goes_in_ring_order_page_by_page_and_stops_at_its_last_token() {
     });
 }
 
+/// A history of the store's model has objects of only one size, and none of a megabyte.
+#[test]
+fn runs_with_objects_of_mixed_sizes_are_read_whole_at_any_page_size() {
+    const SIZES: [usize; 7] = [0, 150, 1000, 4095, 4200, 70_000, 1 << 20];
+    let object = |key: u64, round: u64| large((key + 21 * round) as u8, SIZES[(key + round) as usize % SIZES.len()]);
+    // Each round overwrites the first keys of the one before.
+    let expected: Vec<Vec<u8>> = (0..21).map(|key| object(key, 2 - key / 7)).collect();
+    for home in Home::all() {
+        let mut store = home.open();
+        for round in 0..3 {
+            let table = checkpoint(21 * round, 21 - 7 * round, |key| object(key, round));
+            write_checkpoint(&mut *store, &table).expect("written");
+        }
+        drop(store);
+        let store = home.open();
+        for (token, object) in (0..).map(Token).zip(&expected) {
+            assert!(get(&*store, token, "key").as_ref() == Some(object), "{token:x}");
+        }
+        for bytes_max in [1, 5000, 100_000, 4 << 20] {
+            let (mut next, mut found) = (Some(Token::MIN), Vec::new());
+            while let Some(first) = next {
+                let limits = PageLimits { entries_max: 10, bytes_max };
+                let page = store.scan(TokenRange { first, last: Token::MAX }, limits, true).expect("scanned");
+                assert!(page.unreadable.is_empty() && page.gaps.is_empty());
+                found.extend(page.entries.into_iter().filter_map(|entry| entry.object));
+                next = page.next;
+            }
+            assert!(found == expected, "pages of {bytes_max} bytes");
+        }
+    }
+}
+
 #[test]
 fn reads_go_on_while_a_flush_is_under_way() {
     on_each_engine(|home| {
