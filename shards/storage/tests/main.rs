@@ -34,7 +34,6 @@ mod scrub;
 mod shard_store;
 mod sorted_store;
 mod sorted_store_crash;
-mod sorted_store_model;
 mod std_disk;
 mod store_worker;
 mod support;
