@@ -4,54 +4,19 @@ use bytes::Bytes;
 use rondo_protocol::ring::Token;
 use rondo_storage::testing::{import_of, table_of};
 use rondo_storage::write_checkpoint;
-use rondo_storage::{Disk, FrozenMemtable, Keyring, Lsn, RunLimits, RunStore, SortedEntry, SortedStore, StdDisk};
+use rondo_storage::{FrozenMemtable, Lsn, RunLimits, RunStore, SortedEntry, SortedStore};
+use std::fs;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::{fs, io};
+
+use crate::support::hooked::{DiskCall, HookedDisk};
 
 const FIRST_RUN: &str = "run-00000001-00000001-00000001";
-
-/// A directory whose first run reads as garbage from the moment in which a piece is copied.
-#[derive(Clone)]
-struct FlakyDisk(StdDisk, PathBuf);
 
 fn overwrite(path: &Path, bytes: &[u8]) {
     let file = fs::OpenOptions::new().write(true).open(path).expect("the run");
     file.write_all_at(bytes, 0).and_then(|()| file.sync_all()).expect("written");
-}
-
-impl Disk for FlakyDisk {
-    type File = <StdDisk as Disk>::File;
-    type Buffer = Vec<u8>;
-
-    fn buffer(&self, bytes: usize) -> Vec<u8> {
-        self.0.buffer(bytes)
-    }
-    async fn create(&self, path: &str) -> io::Result<Self::File> {
-        if path == "new-range" {
-            overwrite(&self.1, &vec![0xFF; fs::metadata(&self.1)?.len() as usize]);
-        }
-        self.0.create(path).await
-    }
-    async fn open(&self, path: &str) -> io::Result<Self::File> {
-        Disk::open(&self.0, path).await
-    }
-    async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.0.rename(from, to).await
-    }
-    async fn remove(&self, path: &str) -> io::Result<()> {
-        self.0.remove(path).await
-    }
-    async fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        self.0.list(dir).await
-    }
-    async fn create_dir(&self, dir: &str) -> io::Result<()> {
-        self.0.create_dir(dir).await
-    }
-    async fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        self.0.sync_dir(dir).await
-    }
 }
 
 fn keys(keyspace: char) -> Vec<Vec<u8>> {
@@ -75,7 +40,14 @@ fn table(keys: &[Vec<u8>], bytes: usize) -> Arc<FrozenMemtable> {
 fn a_fill_stores_each_key_or_says_that_it_has_not() {
     let folder = tempfile::tempdir().expect("a folder");
     let run = folder.path().join(FIRST_RUN);
-    let disk = FlakyDisk(StdDisk::open(folder.path(), &Keyring::PLAIN).expect("a disk"), run.clone());
+    // The first run reads as garbage from the moment in which a piece is copied.
+    let flaky = run.clone();
+    let disk = HookedDisk::new(folder.path(), move |call| {
+        if call == DiskCall::Create("new-range") {
+            overwrite(&flaky, &vec![0xFF; fs::metadata(&flaky)?.len() as usize]);
+        }
+        Ok(())
+    });
     let mut store = RunStore::with_limits(disk, RunLimits::default(), 0).expect("opened");
     // The range has more data of another keyspace than the fill brings, as after a change of N.
     write_checkpoint(&mut store, &table(&keys('a'), 100)).expect("written");

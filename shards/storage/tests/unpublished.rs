@@ -3,60 +3,28 @@
 use bytes::Bytes;
 use rondo_protocol::ring::{Token, TokenRange};
 use rondo_storage::testing::{import_at, records_of, table_of};
-use rondo_storage::{Disk, Keyring, Lsn, RunLimits, RunStore, SortedEntry, SortedStore, StdDisk, write_checkpoint};
+use rondo_storage::{Keyring, Lsn, RunLimits, RunStore, SortedEntry, SortedStore, StdDisk, write_checkpoint};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// A directory in which, once `is_armed` is set, the next sync fails, and so does each removal until `heal`.
-#[derive(Clone)]
-struct FailingDisk {
-    disk: StdDisk,
-    is_armed: Arc<AtomicBool>,
-    is_failing: Arc<AtomicBool>,
+use crate::support::hooked::{DiskCall, HookedDisk};
+
+/// Once `is_armed` is set, the next sync of the directory fails. So do later syncs, renames and removals, until
+/// `is_failing` is cleared.
+#[derive(Default)]
+struct Fault {
+    is_armed: AtomicBool,
+    is_failing: AtomicBool,
 }
 
-impl FailingDisk {
-    fn check(&self) -> io::Result<()> {
-        if self.is_failing.load(Ordering::Relaxed) { Err(io::Error::from_raw_os_error(5)) } else { Ok(()) }
-    }
-
-    fn heal(&self) {
-        self.is_failing.store(false, Ordering::Relaxed);
-    }
-}
-
-impl Disk for FailingDisk {
-    type File = <StdDisk as Disk>::File;
-    type Buffer = Vec<u8>;
-
-    fn buffer(&self, bytes: usize) -> Vec<u8> {
-        self.disk.buffer(bytes)
-    }
-    async fn create(&self, path: &str) -> io::Result<Self::File> {
-        self.disk.create(path).await
-    }
-    async fn open(&self, path: &str) -> io::Result<Self::File> {
-        Disk::open(&self.disk, path).await
-    }
-    async fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.check()?;
-        self.disk.rename(from, to).await
-    }
-    async fn remove(&self, path: &str) -> io::Result<()> {
-        self.check()?;
-        self.disk.remove(path).await
-    }
-    async fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        self.disk.list(dir).await
-    }
-    async fn create_dir(&self, dir: &str) -> io::Result<()> {
-        self.disk.create_dir(dir).await
-    }
-    async fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        self.is_failing.fetch_or(self.is_armed.swap(false, Ordering::Relaxed), Ordering::Relaxed);
-        self.check()?;
-        self.disk.sync_dir(dir).await
+impl Fault {
+    fn admit(&self, call: DiskCall<'_>) -> io::Result<()> {
+        if call == DiskCall::SyncDir && self.is_armed.swap(false, Ordering::Relaxed) {
+            self.is_failing.store(true, Ordering::Relaxed);
+        }
+        let fails = self.is_failing.load(Ordering::Relaxed) && !matches!(call, DiskCall::Create(_));
+        if fails { Err(io::Error::from_raw_os_error(5)) } else { Ok(()) }
     }
 }
 
@@ -68,17 +36,18 @@ fn write(store: &mut dyn SortedStore, token: u128, object: Option<&Bytes>, lsn: 
 #[test]
 fn a_deleted_key_does_not_return_with_the_file_of_a_failed_fill() {
     let folder = tempfile::tempdir().expect("a folder");
-    let disk = StdDisk::open(folder.path(), &Keyring::PLAIN).expect("a disk");
-    let disk = FailingDisk { disk, is_armed: Arc::default(), is_failing: Arc::default() };
+    let fault = Arc::new(Fault::default());
+    let hook = Arc::clone(&fault);
+    let disk = HookedDisk::new(folder.path(), move |call| hook.admit(call));
     let open = || RunStore::with_limits(disk.clone(), RunLimits::default(), usize::MAX).expect("opened");
     let (mut store, object, large) = (open(), Bytes::from_static(b"value"), Bytes::from(vec![7; 8 << 20]));
     // The oldest run is large, so that the merge below leaves it alone.
     write(&mut store, 1000, Some(&large), 1);
 
-    disk.is_armed.store(true, Ordering::Relaxed);
+    fault.is_armed.store(true, Ordering::Relaxed);
     let filled = SortedEntry { token: Token(5), routed: b"\x01\0akey", object: Some(&object), lsn: Lsn(0) };
     assert!(store.import(import_at(records_of([filled]), TokenRange::new(0, 99)))().is_err(), "the sync fails");
-    disk.heal();
+    fault.is_failing.store(false, Ordering::Relaxed);
 
     // The key arrives in another way, and is deleted. Twelve small runs make a merge due.
     write(&mut store, 5, Some(&object), 2);

@@ -1,6 +1,7 @@
 //! A shard on an in-memory disk, for the tests of log and recovery.
 
 pub mod golden;
+pub mod hooked;
 pub mod life;
 pub mod power_cut;
 pub mod traced;
