@@ -118,13 +118,10 @@ fn three_nodes_become_fifteen_through_a_split_and_go_back_under_load() {
     let mut cluster = TestCluster::lay_out(15, 2);
     // The low rate makes the move last until the kills.
     cluster.configure("vnode-bits = 4\nfill-mib-per-second = 1\n");
-    let founders = [0, 1, 2].map(|index| cluster.nodes()[index].peer.to_string()).join(",");
     for index in 0..15 {
-        cluster.node(index).set("--join", &founders);
         cluster.node(index).set("--rack", &format!("r{}", index % 3));
     }
-    (0..3).for_each(|index| cluster.node(index).launch());
-    cluster.init();
+    cluster.found_with_first(3);
     let (kept, busy) = (Account::open("kept", 4000, 4000), Account::open("busy", 200, 100));
     kept.write_all(&connect(&cluster), &patient());
     // A stop writes the memtables into runs, which fills copy.

@@ -179,10 +179,7 @@ fn it_stops_at_a_node_that_does_not_return_and_continues_from_there() {
 fn a_restart_does_not_wait_for_a_move() {
     let mut cluster = TestCluster::lay_out(4, 1);
     cluster.configure("fill-mib-per-second = 1\nrepair-mib-per-second = 1\n");
-    let founders = [0, 1, 2].map(|index| cluster.nodes()[index].peer.to_string()).join(",");
-    (0..4).for_each(|index| cluster.node(index).set("--join", &founders));
-    (0..3).for_each(|index| cluster.node(index).launch());
-    cluster.init();
+    cluster.found_with_first(3);
     let client = cluster.connect();
     for key in 0..120 {
         client.put(format!("large{key}"), vec![7; 1_000_000], &patient()).expect("it is stored");

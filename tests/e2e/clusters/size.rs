@@ -222,10 +222,7 @@ fn a_higher_n_a_lost_disk_a_join_whose_sources_pause_and_a_backup_end_beside_wri
     const VALUE_BYTES: usize = 1000;
     let mut cluster = TestCluster::lay_out(4, 1);
     cluster.configure(&format!("{SETTINGS}{LOW_CEILINGS}[[keyspace]]\nname = \"default\"\nreplicas = 1\n"));
-    let founders = [0, 1, 2].map(|index| cluster.nodes()[index].peer.to_string()).join(",");
-    (0..4).for_each(|index| cluster.node(index).set("--join", &founders));
-    (0..3).for_each(|index| cluster.node(index).launch());
-    cluster.init();
+    cluster.found_with_first(3);
     let addresses = cluster.addresses();
     let connect = || Client::connect(&addresses[..2]).expect("a node answers");
     let (large, busy) = (long_keys(VALUE_BYTES), Account::open("busy", 2000, 24));
@@ -281,10 +278,7 @@ fn nodes_of_sixteen_shards_keep_and_list_their_keys_through_a_kill_and_a_join() 
     let mut cluster = TestCluster::lay_out(4, SHARDS);
     let memory = "memtable-mib = 1\ncache-mib = 2\nstore-cache-mib = 8\nfilter-mib = 2\nconnections-max = 100\n";
     cluster.configure(&format!("share-cores = true\nvnode-bits = 6\n{memory}"));
-    let founders = [0, 1, 2].map(|index| cluster.nodes()[index].peer.to_string()).join(",");
-    (0..4).for_each(|index| cluster.node(index).set("--join", &founders));
-    (0..3).for_each(|index| cluster.node(index).launch());
-    cluster.init();
+    cluster.found_with_first(3);
     let addresses = cluster.addresses();
     let connect = || Client::connect(&addresses[..2]).expect("a node answers");
     let (kept, busy) = (Account::open("kept", 3000, 7000), Account::open("busy", 200, 100));

@@ -28,11 +28,8 @@ fn steps_left(cluster: &TestCluster) -> Option<u64> {
 /// Starts four of five nodes, with n1 on `volume`, and stores 4 MB.
 fn four_of_five(volume: &Volume) -> TestCluster {
     let mut cluster = TestCluster::lay_out(5, 1);
-    let founders = [0, 1, 2, 3].map(|index| cluster.nodes()[index].peer.to_string()).join(",");
-    (0..5).for_each(|index| cluster.node(index).set("--join", &founders));
     cluster.node(1).set("--data", &volume.path().join("n1").display().to_string());
-    (0..4).for_each(|index| cluster.node(index).launch());
-    cluster.init();
+    cluster.found_with_first(4);
     let client = Client::connect(&cluster.addresses()[..4]).expect("a node answers");
     for number in 0..200 {
         client.put(format!("key-{number}"), "v".repeat(20_000), &options()).expect("stored");

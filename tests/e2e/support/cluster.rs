@@ -54,6 +54,14 @@ impl TestCluster {
         self.init();
     }
 
+    /// Like `found`, with only the first `count` nodes. The others are configured to join them, but not started.
+    pub fn found_with_first(&mut self, count: usize) {
+        let founders: Vec<String> = self.nodes[..count].iter().map(|node| node.peer.to_string()).collect();
+        self.nodes.iter_mut().for_each(|node| node.set("--join", &founders.join(",")));
+        self.nodes[..count].iter_mut().for_each(TestNode::launch);
+        self.init();
+    }
+
     /// Forms a cluster from the running nodes, which must be new and waiting to join. Waits until they are ready and in
     /// sync.
     pub fn init(&self) {
@@ -75,10 +83,7 @@ impl TestCluster {
     pub fn three_of_five() -> TestCluster {
         let mut cluster = TestCluster::lay_out(5, 1);
         cluster.configure("vnode-bits = 7\n"); // Enough for even shares of five nodes.
-        let first = [0, 1, 2].map(|index| cluster.nodes[index].peer.to_string()).join(",");
-        (0..5).for_each(|index| cluster.node(index).set("--join", &first));
-        (0..3).for_each(|index| cluster.node(index).launch());
-        cluster.init();
+        cluster.found_with_first(3);
         cluster
     }
 

@@ -34,10 +34,7 @@ fn gets_backups_and_feeds_outlast_a_split_a_restart_in_the_move_and_a_replacemen
     let Some(folder) = released(LAST) else { return };
     let mut cluster = TestCluster::lay_out(5, 2);
     cluster.configure(&format!("vnode-bits = 3\n{SLOW}"));
-    let founders = [0, 1, 2].map(|index| cluster.nodes()[index].peer.to_string()).join(",");
-    (0..5).for_each(|index| cluster.node(index).set("--join", &founders));
-    (0..3).for_each(|index| cluster.node(index).launch());
-    cluster.init();
+    cluster.found_with_first(3);
     let (shell, client, carts) = (Shell::beside(&cluster), connect(&cluster), patient().keyspace("carts"));
     let (kept, busy) = (Account::open("kept", 200, 100), Account::open("busy", 100, 20));
     [&kept, &busy].iter().for_each(|account| account.write_all(&client, &patient()));
