@@ -111,6 +111,9 @@ pub enum Effect {
     Disconnect { peer: PeerShard },
 }
 
+// Each request moves several effects. The compiler copies up to 128 bytes inline, and calls `memcpy` for more.
+const _: () = assert!(size_of::<Effect>() <= 128);
+
 /// Objects of a standby's first copy, which become one piece. Each must pass a [`crate::repair::RecordCheck`].
 #[derive(Clone, Debug)]
 pub struct ObjectImport {

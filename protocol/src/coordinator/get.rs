@@ -98,7 +98,7 @@ pub(crate) fn next_round(ticket: Ticket, operations: &mut InFlight, cx: &mut Con
 }
 
 /// Asks the replicas. `doubts` has the results of an earlier search.
-#[inline]
+#[inline(always)]
 fn begin(
     (requester, joined): (Requester, Vec<Requester>),
     (key, own): (ObjectKey, Option<OwnCopy>),

@@ -88,8 +88,7 @@ impl Plan {
             }
             Ok(Side { replicas, required })
         };
-        let next = placement.next;
-        let mut quorum = Quorum::joint(side(placement.ring, level)?, side(next, next_level)?);
+        let mut quorum = Quorum::joint(side(placement.ring, level)?, side(placement.next, next_level)?);
         let is_wounded = local.is_recovering(group, key.token());
         let (mut me, mut is_recovering) = (None, false);
         for place in quorum.replicas().places() {
@@ -104,7 +103,7 @@ impl Plan {
             }
         }
         let kind = if options.quorum == QuorumKind::Default { keyspace.quorum } else { options.quorum };
-        let is_sloppy = !is_register && (kind != QuorumKind::Strict);
+        let is_sloppy = !is_register && kind != QuorumKind::Strict;
         let deadline = deadline(&options, arrived, now.instant);
         let options = RequestOptions { deadline: Deadline::at(deadline), ..options };
         let (policy, epoch, coordinator) = (keyspace.policy, view.epoch, view.me);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::causality::{ActorId, Ballot, Hlc};
-use crate::encoding::{fields, kinds, optional};
+use crate::encoding::{DecodeError, Field, Reader, fields, kinds, optional};
 use crate::key_list::messages::{KeyAnswer, KeyAsk};
 use crate::node::NodeId;
 use crate::now::{Instant, Now};
@@ -407,7 +407,9 @@ impl PeerMessage {
     }
 }
 
-/// The checks that the coordinator of a write asks of a node that receives its copy.
+/// The checks that the coordinator of a write asks of a node that receives its copy. They are packed, so that they fit
+/// next to the tag of [`PeerMessage`].
+#[repr(C, packed)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct WriteTerms {
     /// True if the write must replace all versions that the node has. It otherwise answers `WriteConflict`.
@@ -416,7 +418,17 @@ pub struct WriteTerms {
     pub absent: ReplicaSet,
 }
 
-fields!(WriteTerms: reports_conflict, absent);
+impl Field for WriteTerms {
+    #[inline]
+    fn append(&self, out: &mut Vec<u8>) {
+        (self.reports_conflict, self.absent).append(out);
+    }
+
+    #[inline]
+    fn read(reader: &mut Reader, what: &'static str) -> Result<WriteTerms, DecodeError> {
+        reader.read(what).map(|(reports_conflict, absent)| WriteTerms { reports_conflict, absent })
+    }
+}
 
 /// The nodes that may have acknowledged a write which a replica lacks, as indexes into the preference list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

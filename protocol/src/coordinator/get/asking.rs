@@ -69,8 +69,7 @@ impl Get {
         while let Some(place) = self.first_reachable(quorum.wanted(least_late).without(least_late), cx) {
             least_late.set(place);
         }
-        let is_bypass_free = quorum.is_of_one();
-        least_late.has(me) || !is_bypass_free && !cx.state.late.may_bypass_own_disk(now)
+        least_late.has(me) || !quorum.is_of_one() && !cx.state.late.may_bypass_own_disk(now)
     }
 
     /// Sends read requests to more nodes until a quorum is possible. At least one node is asked for the full object

@@ -85,11 +85,10 @@ impl Get {
     pub(super) fn can_share_answer(&self, key: &ObjectKey, plan: &Plan, now: Instant) -> bool {
         let (ours, theirs) = (&self.plan.options, &plan.options);
         let is_alike = (ours.level, ours.quorum, self.plan.epoch) == (theirs.level, theirs.quorum, plan.epoch);
-        let is_in_time = self.begun == now;
         // The new get may join only if its deadline equals this get's or is slightly later. The shared answer then
         // arrives in time for both. A timeout reaches the new get at most `READ_DEADLINES_APART_MAX` early.
         let deadlines = self.plan.deadline..=self.plan.deadline + READ_DEADLINES_APART_MAX;
-        is_in_time && self.key == *key && is_alike && deadlines.contains(&plan.deadline)
+        self.begun == now && self.key == *key && is_alike && deadlines.contains(&plan.deadline)
     }
 
     pub(crate) fn loaded(&mut self, ticket: Ticket, found: LoadResult, cx: &mut Context<'_>) -> Progress {

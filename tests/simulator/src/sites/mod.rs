@@ -282,7 +282,6 @@ impl Sites {
 #[cfg(test)]
 mod tests {
     use rondo_protocol::planted::{Planted, plant};
-    use rondo_protocol::probe::Probe;
 
     use super::*;
 
