@@ -160,7 +160,7 @@ fn a_join_request_names_its_features_beside_its_version() {
     let mut bytes = Vec::new();
     join.encode(&mut bytes);
     let frame = next_frame(&mut bytes[..].into(), 1000).expect("valid").expect("complete");
-    assert_eq!(frame.header.request_id, 0x8000_0107);
+    assert_eq!(frame.header.request_id, 0x8000_0108);
     assert_eq!(decode_peer(PeerVersion::LOWEST, frame.header, frame.body), Ok(PeerFrame::Join(join)));
 }
 

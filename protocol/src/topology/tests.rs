@@ -326,9 +326,16 @@ fn a_feature_is_not_turned_on_if_a_member_or_a_disk_has_joined_since_the_check()
         assert_eq!(Ok(&used), start.amended(&feature).as_ref());
         for joining in [member(4), Member { disk: 77, ..member(1) }] {
             let (name, join) = (joining.name.clone(), TopologyChange::Join(joining));
-            let after_join = |topology: &Topology| topology.amended(&join).expect("it joins").amended(&checked);
-            assert_eq!(after_join(&start), Err(ChangeError::UncheckedMember { name }));
-            assert!(after_join(&used).is_ok(), "a node that joins while the feature is on supports it");
+            assert_eq!(
+                start.amended(&join).expect("it joins").amended(&checked),
+                Err(ChangeError::UncheckedMember { name })
+            );
+            let unchanged = TopologyChange::SetOptions { known: used.options.clone(), wanted: used.options.clone() };
+            let unchanged = TopologyChange::Checked { disks: disks.clone(), change: Box::new(unchanged) };
+            assert!(
+                used.amended(&join).and_then(|joined| joined.amended(&unchanged)).is_ok(),
+                "a node that joins while the feature is on supports it"
+            );
         }
     }
 }

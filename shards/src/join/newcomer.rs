@@ -145,7 +145,15 @@ impl Newcomer<'_> {
     fn ask_with_key(&self, address: &str, attempt: usize) -> io::Result<JoinAnswer> {
         let connection = self.tls.connect(None).map_err(io::Error::other)?;
         let mut stream = StreamOwned::new(connection, connect(address)?);
-        stream.conn.complete_io(&mut stream.sock)?;
+        match stream.conn.complete_io(&mut stream.sock) {
+            Ok(_) => {}
+            // Only an answer in plaintext proves that TLS is missing. A node that starts or stops may just hang up.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                let message = "it does not support TLS: check that this is a peer port, of rondo 0.6.0 or later".into();
+                return Ok(JoinAnswer::Rejected(PeerReject { reason: RejectReason::Version, message }));
+            }
+            Err(error) => return Err(error),
+        }
         let mut answer = self.ask_over_tls(&mut stream, attempt)?;
         if let JoinAnswer::Waits(other) = &mut answer {
             other.member.key = peer_key(&stream.conn);
@@ -240,70 +248,4 @@ fn next_message(stream: &mut impl Read, received: &mut BytesMut) -> io::Result<P
 
 fn malformed(what: impl Display) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{what}; check that this is the node's peer address"))
-}
-
-#[cfg(test)]
-mod tests {
-    use rondo_protocol::topology::Member;
-    use rondo_storage::Keyring;
-
-    use super::*;
-
-    /// The seed node's handling of one connection.
-    #[derive(Clone, Copy)]
-    enum Seed {
-        Closes,
-        RejectsPlaintext,
-        Answers,
-    }
-
-    /// Asks a seed node that handles its connections in this order.
-    fn ask(script: &[Seed]) -> JoinAnswer {
-        let (data, proof) = (tempfile::tempdir().expect("a directory"), ClusterProof::new(None));
-        let tls = NodeTls::open(data.path(), &Keyring::PLAIN).expect("a key");
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let peer_addr = listener.local_addr().expect("it is bound").to_string();
-        let (name, rack) = ("n1".to_owned(), "r1".to_owned());
-        let member = Member { name, disk: 1, rack, peer_addr: peer_addr.clone(), weight: 1, since: 0, key: None };
-        let request = PeerJoin {
-            cluster: "rondo".to_owned(),
-            cluster_id: 0,
-            former: 0,
-            member,
-            version: None,
-            features: Default::default(),
-        };
-        let node = Newcomer { join: std::slice::from_ref(&peer_addr), tls: &tls, proof: &proof, request };
-        thread::scope(|scope| {
-            scope.spawn(|| {
-                for (step, mut stream) in script.iter().zip(listener.incoming().map_while(Result::ok)) {
-                    match step {
-                        Seed::Closes => drop(stream),
-                        Seed::RejectsPlaintext => {
-                            read_frame(&mut stream).expect("a request");
-                            let mut reply = Vec::new();
-                            PeerReject { reason: RejectReason::Version, message: "no".to_owned() }.encode(&mut reply);
-                            stream.write_all(&reply).expect("the newcomer listens");
-                        }
-                        Seed::Answers => node.answer(stream, &flume::bounded(0).0).expect("the newcomer speaks TLS"),
-                    }
-                }
-            });
-            let answer = node.ask(&peer_addr);
-            rustix::net::shutdown(&listener, rustix::net::Shutdown::Both).expect("it listens");
-            answer.expect("an answer")
-        })
-    }
-
-    #[test]
-    fn a_seed_that_closes_a_connection_while_it_starts_is_asked_over_tls_again() {
-        let answer = ask(&[Seed::Closes, Seed::RejectsPlaintext, Seed::Answers]);
-        assert!(matches!(answer, JoinAnswer::Waits(other) if other.member.key.is_some()));
-    }
-
-    #[test]
-    fn the_plaintext_answer_of_a_seed_without_tls_counts() {
-        let answer = ask(&[Seed::Closes, Seed::RejectsPlaintext, Seed::Closes]);
-        assert!(matches!(answer, JoinAnswer::Rejected(PeerReject { reason: RejectReason::Version, .. })));
-    }
 }

@@ -246,7 +246,7 @@ fn a_proof_of_the_cluster_key_that_is_passed_on_lets_nobody_in() {
             cluster_id: 0,
             former: 0,
             member,
-            version: None,
+            version: Some(PeerVersion::HIGHEST),
             features: Default::default(),
         }
         .encode(&mut message);

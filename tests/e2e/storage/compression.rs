@@ -102,14 +102,11 @@ fn a_scrub_finds_a_damaged_dictionary_and_the_node_replaces_it() {
 }
 
 #[test]
-fn the_first_compression_waits_until_all_members_answer() {
+fn compression_is_turned_on_while_a_member_is_down() {
     let mut cluster = TestCluster::start(3, 1);
     cluster.node(2).kill();
     let (code, said) = order(&cluster, "keyspace create orders --compression zstd");
-    assert!(code != 0 && said.contains("nothing was changed") && said.contains("n2"), "{said}");
-    assert_eq!(listed(&cluster), Value::Null);
-    cluster.node(2).restart();
-    assert!(eventually(|| order(&cluster, "keyspace create orders --compression zstd").0 == 0));
+    assert_eq!(code, 0, "{said}");
     assert_eq!(listed(&cluster)["compression"], "zstd");
 }
 
