@@ -4,6 +4,7 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use serde_json::Value;
 
@@ -128,8 +129,14 @@ pub fn check_standby(cluster: &mut StoredCluster) {
 
 fn await_standby(cluster: &StoredCluster) -> Site {
     let standby = cluster.archive.standby.expect("the archive has one");
-    let status = || cluster.run(new_program(), "shop", &format!("standby status --admin {}", standby.admin));
-    assert!(eventually(|| status().status.success()), "{:?}", status());
+    let status = || cluster.run(new_program(), "shop", &format!("standby status --json --admin {}", standby.admin));
+    let now = UNIX_EPOCH.elapsed().expect("it is after 1970").as_millis() as u64;
+    let has_all_writes = || {
+        let output = status();
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+        output.status.success() && Some(now) < report["links"][0]["as_of_unix_ms"].as_u64()
+    };
+    assert!(eventually(has_all_writes), "{:?}", status());
     standby
 }
 
