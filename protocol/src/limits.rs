@@ -82,11 +82,6 @@ pub const KEY_INSPECTION_WITHIN: Duration = Duration::from_secs(1);
 pub const READ_DEADLINES_APART_MAX: Duration = Duration::from_millis(20);
 /// Maximum number of writers queued on one key. Further writers get `Busy`.
 pub const WRITERS_PER_KEY_MAX: usize = 256;
-/// The highest latency of a get that counts when a shard decides whether a get can be answered in time. A stall of
-/// seconds thus refuses no get that has half a second left.
-pub const SHEDDING_LATENCY_MAX: Duration = Duration::from_millis(250);
-/// While no get completes, the latency that a shard expects halves in this time. It is half the pause after `Busy`.
-pub const SHEDDING_HALF_LIFE: Duration = Duration::from_millis(10);
 /// The sync delay at which the hybrid clock adapts to a slow disk. The clock may issue timestamps only up to a limit
 /// that is durable in the log. From this delay on, it logs each limit earlier and sets it further ahead, so that writes
 /// need not wait for it.

@@ -16,7 +16,6 @@ use bytes::BytesMut;
 use crate::coordinator::flow::state::Flow;
 use crate::coordinator::late_replicas::LateReplicas;
 use crate::coordinator::sharing::Sharing;
-use crate::coordinator::shedding::Shedding;
 use crate::coordinator::{flow, forward, key_inspection, key_list, register, write_back};
 use crate::effect::Effects;
 use crate::event::{ClientRequest, Event, LoadResult, OwnCopy};
@@ -84,7 +83,6 @@ impl ShardCore {
             durability: Durability::new(boot.recovered),
             late: LateReplicas::default(),
             flow: Flow::default(),
-            shedding: Shedding::default(),
             arena: BytesMut::new(),
             loading: BTreeMap::new(),
             sharing: Sharing::default(),

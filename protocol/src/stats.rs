@@ -22,8 +22,6 @@ pub struct Stats {
     pub read_hedges: u64,
     /// Slow reads that skipped their hedged request to another replica, because too many reads had been hedged already.
     pub read_hedges_saved: u64,
-    /// Reads that an overloaded shard has refused, because it could not have answered them in time.
-    pub reads_shed: u64,
     /// Reads that shared the answer of another read of the same key.
     pub reads_shared: u64,
     /// Rounds in which reads have asked stand-ins, because their replicas may have lacked a write.
@@ -197,7 +195,7 @@ counters! {
 
 counters! {
     /// Counters of the reads that this shard coordinates.
-    ReadCounters: read_hedges, read_hedges_saved, reads_shed, reads_shared, read_mismatches, reads_with_cursor,
+    ReadCounters: read_hedges, read_hedges_saved, reads_shared, read_mismatches, reads_with_cursor,
         reads_covered, covers_checked, cover_misses, list_scanned_keys, reads_searched, watch_gets, watch_write_backs
 }
 

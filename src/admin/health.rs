@@ -203,6 +203,7 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::RequestsFail
         | Trouble::Throttled
         | Trouble::RedisRefused
+        | Trouble::Overloaded
         | Trouble::SelfCheckFailed
         | Trouble::Unknown => false,
     }

@@ -63,10 +63,6 @@ pub(crate) fn start(
         cx.state.read_counters.reads_shared += 1;
         return get.joined.push(requester);
     }
-    if cx.state.shedding.refuses(plan.deadline, cx.now.instant) {
-        cx.state.read_counters.reads_shed += 1;
-        return cx.refuse(requester, Refusal::Busy);
-    }
     begin((requester, Vec::new()), (key, own), plan, None, operations, cx);
 }
 

@@ -20,7 +20,6 @@ pub(crate) mod quorum;
 pub(crate) mod register;
 pub(crate) mod requester;
 pub(crate) mod sharing;
-pub(crate) mod shedding;
 pub(crate) mod stand_ins;
 pub(crate) mod write_back;
 

@@ -19,7 +19,6 @@ use crate::coordinator::late_replicas::{LateRank, LateReplicas, stuck_at};
 use crate::coordinator::plan::Plan;
 use crate::coordinator::requester::Requester;
 use crate::coordinator::sharing::Sharing;
-use crate::coordinator::shedding::Shedding;
 use crate::coordinator::write_back::operation::WriteBackStep;
 use crate::effect::{Effect, Effects, Record, RequestTimings};
 use crate::event::LoadResult;
@@ -59,7 +58,6 @@ pub(crate) struct CoreState {
     pub(crate) durability: Durability,
     pub(crate) late: LateReplicas,
     pub(crate) flow: Flow,
-    pub(crate) shedding: Shedding,
     /// Buffer from which new objects are allocated.
     pub(crate) arena: BytesMut,
     /// The keys that are being loaded from the store for waiting writes. Maps a key's token to the ID of its load

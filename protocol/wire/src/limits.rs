@@ -86,6 +86,8 @@ pub const KEY_PAGE_KEYS_MAX: usize = 10_000;
 pub const LIST_ITEMS_MAX: usize = 64 * 1024;
 /// The time after which a client may retry after `Busy`: a few group commits.
 pub const BUSY_RETRY_AFTER: Duration = Duration::from_millis(20);
+/// The delay that an overloaded shard names with `Busy`. No other refusal has it, and those of quotas are longer.
+pub const OVERLOAD_RETRY_AFTER: Duration = Duration::from_millis(40);
 /// Maximum size of the payload that a ping asks to have echoed, in bytes.
 pub const PING_BYTES_MAX: usize = 64;
 /// Maximum body size of a client's first frame, in bytes. It is small because the client is not authenticated yet.

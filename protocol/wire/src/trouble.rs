@@ -75,6 +75,8 @@ numbered! {
         SelfCheckFailed = 32,
         /// Redis commands were refused as unsupported or not atomic. This is no fault of the cluster.
         RedisRefused = 36,
+        /// More requests arrive than the node can serve, so it refuses some or lets them wait.
+        Overloaded = 37,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,
     }
@@ -114,6 +116,7 @@ impl Trouble {
             Trouble::HintsOverdue => "hints-overdue",
             Trouble::SelfCheckFailed => "self-check-failed",
             Trouble::RedisRefused => "redis-refused",
+            Trouble::Overloaded => "overloaded",
             Trouble::Unknown => "unknown",
         }
     }
@@ -151,6 +154,7 @@ impl Trouble {
             | Trouble::RequestsFail
             | Trouble::Throttled
             | Trouble::RedisRefused
+            | Trouble::Overloaded
             | Trouble::CertificateExpired
             | Trouble::ClusterKeyApart => false,
         }
@@ -187,10 +191,15 @@ impl Troubles {
     /// The set for a program of version 0.3.0 or earlier, which would take the troubles of requests for faults of the node.
     #[must_use]
     pub fn without_those_of_requests(self) -> Troubles {
-        let of_requests: Troubles =
-            [Trouble::KeyspaceFull, Trouble::RequestsFail, Trouble::Throttled, Trouble::RedisRefused]
-                .into_iter()
-                .collect();
+        let of_requests: Troubles = [
+            Trouble::KeyspaceFull,
+            Trouble::RequestsFail,
+            Trouble::Throttled,
+            Trouble::RedisRefused,
+            Trouble::Overloaded,
+        ]
+        .into_iter()
+        .collect();
         Troubles(self.0 & !of_requests.0)
     }
 

@@ -18,6 +18,7 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
+pub mod admission;
 mod buffers;
 pub mod calls;
 pub mod clients;

@@ -14,6 +14,7 @@ use std::thread;
 
 use bytes::BytesMut;
 use futures_lite::future;
+use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown, sockopt};
 use socket2::{Domain, Socket, Type};
@@ -86,6 +87,12 @@ impl Stream {
 
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         Ok(rustix::net::getsockname(&self.socket)?.try_into()?)
+    }
+
+    /// True if the other side has closed its sending direction, whether or not bytes are left to read.
+    pub(crate) fn is_closed_by_peer(&self) -> bool {
+        let mut polled = [PollFd::new(&self.socket, PollFlags::RDHUP)];
+        rustix::event::poll(&mut polled, Some(&Timespec::default())) == Ok(1)
     }
 
     /// Registers the current task to be woken by [`Stream::wake`], or when the socket becomes readable or writable.

@@ -20,6 +20,7 @@ use crate::shard::slow_requests;
 pub struct ShardSecond {
     pub clients: Arc<ClientSecond>,
     pub work: ShardWork,
+    pub is_overloaded: bool,
     /// The peers whose messages were most late, and by how much.
     pub late_peers: Vec<(NodeId, Duration)>,
 }
@@ -106,7 +107,15 @@ impl Seconds {
         let begun = troubles.iter().filter(|new| !former.contains(*new));
         slow_requests::log_setbacks(self.shard, &second.setbacks, begun);
         let late_peers = driver.take_link_delays(now).into_iter().collect();
-        self.record(second, late_peers, self.total_work(driver, load));
+        let total = self.total_work(driver, load);
+        let before = core::mem::replace(&mut self.total, total);
+        let work = total.combined(before, u64::saturating_sub, Duration::saturating_sub);
+        let runnable = (work.running + work.waiting).div_duration_f64(second.ended - second.begun);
+        let is_overloaded = driver.end_second((100.0 * runnable) as u8);
+        if is_overloaded && self.recent.back().is_none_or(|last| !last.is_overloaded) {
+            slow_requests::log_overload(self.shard, &second);
+        }
+        self.record(ShardSecond { clients: second, work, is_overloaded, late_peers });
     }
 
     /// True if the current second has lasted that long at `now`.
@@ -114,17 +123,14 @@ impl Seconds {
         SECOND <= now - self.recent.back().map_or(Instant(0), |last| last.clients.ended)
     }
 
-    /// Stores the summary of a second. `total` is the shard's work since its start.
-    fn record(&mut self, clients: Arc<ClientSecond>, mut late_peers: Vec<(NodeId, Duration)>, total: ShardWork) {
-        late_peers.sort_by_key(|(_, delay)| Reverse(*delay));
-        late_peers.truncate(LATE_PEERS_KEPT);
-        late_peers.shrink_to_fit();
-        let before = core::mem::replace(&mut self.total, total);
-        let work = total.combined(before, u64::saturating_sub, Duration::saturating_sub);
+    fn record(&mut self, mut second: ShardSecond) {
+        second.late_peers.sort_by_key(|(_, delay)| Reverse(*delay));
+        second.late_peers.truncate(LATE_PEERS_KEPT);
+        second.late_peers.shrink_to_fit();
         if self.recent.len() == SECONDS_KEPT {
             self.recent.pop_front();
         }
-        self.recent.push_back(Arc::new(ShardSecond { clients, work, late_peers }));
+        self.recent.push_back(Arc::new(second));
     }
 
     fn total_work(&self, driver: &Shard, load: &Load) -> ShardWork {

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use rondo_driver::clients::{Setbacks, SlowRequest, SlowRequests};
+use rondo_driver::clients::{ClientSecond, Setbacks, SlowRequest, SlowRequests};
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::trouble::Trouble;
 
@@ -58,4 +58,10 @@ pub(crate) fn log_setbacks(shard: ShardIndex, setbacks: &Setbacks, begun: impl I
             _ => tracing::warn!(shard, failed = setbacks.failed, "requests fail; `rondo status` names the cause"),
         }
     }
+}
+
+/// Logs that the shard has become overloaded in this `second`, with the user who has sent most.
+pub(crate) fn log_overload(shard: ShardIndex, second: &ClientSecond) {
+    let user = second.users.first().map(|(user, _)| &**user);
+    tracing::warn!(shard = shard.0, user, "overloaded: requests wait or are refused; `rondo slow` names their senders");
 }

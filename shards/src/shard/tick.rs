@@ -119,6 +119,7 @@ impl Reactor {
         self.ticks.watch.tick(now);
         self.peers.expire_send_delay();
         self.clients.release_replies();
+        self.clients.set_congested(self.driver.is_congested());
         self.counters.stalls += u64::from(self.ticks.schedule.is_late(now));
         self.enter_phase(self.ticks.watch.ordered());
         let look = self.ticks.space.last_look();
@@ -222,7 +223,7 @@ impl Reactor {
 
     /// Returns the number of client requests that are waiting for an answer from this shard or another one.
     fn unanswered(&self) -> usize {
-        self.clients.calls().max(self.driver.core().in_flight())
+        self.clients.calls().max(self.driver.unanswered())
     }
 }
 

@@ -77,6 +77,8 @@ impl Reporter {
             hottest_share: driver.core().hot_keys().hottest_share(now.instant),
             store: driver.store().stats(),
             storage: *driver.counters(),
+            admission: driver.admission_counters(),
+            admission_limit: driver.admission_limit(),
             counters,
             connections: clients.len(),
             clients: *clients.counters(),

@@ -49,6 +49,9 @@ pub struct ShardReport {
     pub store: StoreStats,
     /// Counters for the write-ahead log and for key lookups.
     pub storage: rondo_driver::StoreCounters,
+    pub admission: rondo_driver::admission::AdmissionCounters,
+    /// The limit on the cost of started requests, in small requests.
+    pub admission_limit: u32,
     /// Counters for sockets, connections to peers and turns.
     pub counters: IoCounters,
     pub connections: usize,

@@ -136,6 +136,7 @@ impl Summary {
         }
         // These keep replicas from catching up, so they are named first.
         let causes = [
+            Trouble::Overloaded,
             Trouble::FutureVersions,
             Trouble::MovePaused,
             Trouble::RepairUnanswered,

@@ -102,8 +102,23 @@ pub(super) const REQUESTS: &[Family] = &[
     ),
     counter(
         "rondo_reads_shed_total",
-        "Reads that were refused under overload, because their answer would have come after their timeout",
-        Shard(|s| s.stats.reads_shed),
+        "Reads that were refused because the shard was overloaded",
+        Shard(|s| s.report.admission.reads_shed),
+    ),
+    counter(
+        "rondo_writes_shed_total",
+        "Writes that were refused because the shard was overloaded",
+        Shard(|s| s.report.admission.writes_shed),
+    ),
+    counter(
+        "rondo_requests_delayed_total",
+        "Requests that waited before the shard started them, because it had reached its limit",
+        Shard(|s| s.report.admission.delayed),
+    ),
+    gauge(
+        "rondo_admission_limit",
+        "Small requests that the shard may have in progress; it falls while they are slow",
+        Shard(|s| s.report.admission_limit.into()),
     ),
     counter(
         "rondo_reads_shared_total",

@@ -303,7 +303,6 @@ impl Get {
             }
             let latency = cx.now.instant - self.begun;
             cx.state.late.hedging.note(latency);
-            cx.state.shedding.note(latency, cx.now.instant);
             if self.bypasses_own {
                 cx.state.late.on_own_disk_bypassed(latency);
             }

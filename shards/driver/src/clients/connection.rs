@@ -24,8 +24,9 @@ use super::accounts::AccountIndex;
 use super::codec::{Codec, ConnectionNeed};
 use super::fair_share::{ShareUse, Shares};
 use super::label::ClientLabel;
-use super::limits::{ANSWER_BYTES_FIRST, CONNECTION_BYTES_MAX};
+use super::limits::{ANSWER_BYTES_FIRST, CONNECTION_BYTES_MAX, PIPELINE_DEPTH_MIN, PIPELINE_REMEMBERED_FOR};
 use super::stats::usage::Meter;
+use crate::admission::Claim;
 use crate::buffers::outgoing::Outgoing;
 
 /// The event that a client connection needs before it can make progress.
@@ -64,6 +65,10 @@ pub(super) struct Connection {
     /// The number of writes in progress.
     pub(super) writes: usize,
     pub(super) share_use: ShareUse,
+    /// Until when the connection counts as a pipeline, whose requests an overloaded shard delays and does not refuse.
+    pub(super) pipelines_until: Instant,
+    /// The bytes of replies that no request was charged for. Their size is unknown in advance, so the next request pays.
+    pub(super) uncharged_bytes: usize,
     /// The bytes held by the connection's requests in progress, and by the answers already collected for its unfinished
     /// batches.
     pub(super) request_bytes: usize,
@@ -138,6 +143,8 @@ impl Connection {
             gets: 0,
             writes: 0,
             share_use: ShareUse::default(),
+            pipelines_until: Instant::default(),
+            uncharged_bytes: 0,
             request_bytes: 0,
             answer_bytes: ANSWER_BYTES_FIRST,
             buffered: 0,
@@ -160,6 +167,16 @@ impl Connection {
             && self.outgoing.len() + self.gets * self.answer_bytes + request_bytes < CONNECTION_BYTES_MAX
             && self.share_use.has_room(admission.shares, self.gets, self.writes)
             && (!admission.is_under_pressure || self.outgoing.is_empty())
+    }
+
+    /// The claim of the request that this connection starts `now`, whose own keys and values have `bytes`.
+    #[inline]
+    pub(super) fn claim(&mut self, client: Ticket, bytes: usize, is_batch: bool, now: Instant) -> Claim {
+        if PIPELINE_DEPTH_MIN <= self.in_flight {
+            self.pipelines_until = now + PIPELINE_REMEMBERED_FOR;
+        }
+        let cost = Claim::cost_of(bytes + core::mem::take(&mut self.uncharged_bytes));
+        Claim { connection: client.index, cost, is_interactive: !is_batch && self.pipelines_until <= now }
     }
 
     /// True if replies can no longer reach the client, because the connection is ending or its socket is closed.

@@ -22,6 +22,10 @@
 //! A limited connection cannot show that it needs little, so its standing lasts as long as the crowd does. Equal
 //! programs must therefore not fall on different sides by chance. The depth that makes a connection bulk is well above
 //! the one that lets it become steady, and bulk connections are never limited to less than a third of a shard.
+//!
+//! No share applies while the shard is *congested*: slow although few requests are in progress, as when some are large or
+//! the core is scarce. A count of requests says nothing then, and would keep the backlog of a cheap program out of sight
+//! of [admission control](crate::admission), which shares the shard by cost.
 
 use core::time::Duration;
 
@@ -84,6 +88,7 @@ pub(super) struct FairShare {
     contended: Shares,
     /// The shares as of the latest request.
     current: Shares,
+    is_congested: bool,
     changed_at: Instant,
     gets: Latencies,
     writes: Latencies,
@@ -103,6 +108,7 @@ impl Default for FairShare {
         FairShare {
             contended: Shares::FREE,
             current: Shares::FREE,
+            is_congested: false,
             changed_at: never,
             gets: Latencies::default(),
             writes: Latencies::default(),
@@ -118,6 +124,10 @@ impl FairShare {
     #[inline]
     pub(super) fn shares(&self) -> Shares {
         self.current
+    }
+
+    pub(super) fn set_congested(&mut self, is_congested: bool) {
+        self.is_congested = is_congested;
     }
 
     /// Records that `client` has started a request, and has `depth` in progress with it.
@@ -162,7 +172,7 @@ impl FairShare {
     #[inline]
     fn shares_at(&self, now: Instant) -> Shares {
         let is_contended = now < self.contended_until;
-        if is_contended { self.contended } else { Shares::FREE }
+        if is_contended && !self.is_congested { self.contended } else { Shares::FREE }
     }
 
     #[inline]
@@ -267,6 +277,15 @@ mod tests {
         assert_eq!(shard.gets(&[1, 2], MILLI * 40).gets, GETS_SHARE_MIN);
         (0..2).for_each(|_| _ = shard.gets(&[2], MILLI * 40));
         assert_eq!(shard.gets(&[2], MILLI * 40).gets, MAX);
+    }
+
+    #[test]
+    fn a_congested_shard_has_no_shares() {
+        let mut shard = Played::default();
+        for (is_congested, share) in [(true, MAX), (false, GETS_SHARE_MIN)] {
+            shard.0.set_congested(is_congested);
+            assert_eq!(shard.gets(&[1, 2], MILLI * 40).gets, share);
+        }
     }
 
     #[test]

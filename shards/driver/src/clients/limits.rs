@@ -82,6 +82,12 @@ pub const STEADY_FOR: Duration = Duration::from_secs(5);
 pub const SHARE_INTERVAL: Duration = Duration::from_millis(5);
 /// How long after its last request a connection counts as active.
 pub const NEIGHBOUR_ACTIVE_FOR: Duration = Duration::from_secs(1);
+/// The requests in progress from which a connection of the binary protocol counts as a pipeline.
+pub const PIPELINE_DEPTH_MIN: usize = GETS_SHARE_MIN;
+/// How long it then counts as one. A pipeline that is refilled in batches is empty in between.
+pub const PIPELINE_REMEMBERED_FOR: Duration = Duration::from_secs(1);
+/// The bytes that a listing is charged for each key that it may return, because it scans more than it returns.
+pub const LISTED_KEY_BYTES: usize = 256;
 /// Initial estimate of a get's reply size in bytes, used until the connection has had a reply.
 pub const ANSWER_BYTES_FIRST: usize = 64 * 1024;
 /// Maximum size of a reply that is sent even under memory pressure. Such a reply fits the kernel's send buffer if the

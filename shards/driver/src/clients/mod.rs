@@ -353,6 +353,11 @@ impl Clients {
         self.connections.release_replies();
     }
 
+    /// Sets the result of [`Shard::is_congested`](crate::Shard::is_congested). Call it every few milliseconds.
+    pub fn set_congested(&mut self, is_congested: bool) {
+        self.connections.fair_share.set_congested(is_congested);
+    }
+
     /// True if the caller needs to keep calling [`Clients::take_repeated`]. That is the case while requests await a
     /// retry, or while Redis connections depend on its periodic wake-ups.
     pub fn has_repeated(&self) -> bool {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rondo_protocol::ClientRequest;
 use rondo_protocol::effect::RequestTimings;
 use rondo_protocol::key_list::{KeyPageBuilder, KeyQuery};
-use rondo_protocol::limits::BUSY_RETRY_AFTER;
+use rondo_protocol::limits::{BUSY_RETRY_AFTER, OVERLOAD_RETRY_AFTER};
 use rondo_protocol::now::Instant;
 use rondo_protocol::ticket::{Origin, Ticket};
 use rondo_protocol::wire::quota::QuotaRefusal;
@@ -17,7 +17,7 @@ use super::binary::{Command, Received, Reply};
 use super::calls::{Batch, Call, CallAnswers, Destination, Finished, RequestKind, added_bytes, found_bytes, refused};
 use super::codec::Codec;
 use super::connection::RestOfBatch;
-use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, REQUESTS_BYTES_MAX, WRITES_BYTES_MAX};
+use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, LISTED_KEY_BYTES, REQUESTS_BYTES_MAX, WRITES_BYTES_MAX};
 use super::{Answered, ClientWork, Connections, SlowRequest};
 
 impl Connections {
@@ -148,7 +148,7 @@ impl Connections {
             Ok(request) => self.dispatch(client, call, item, request, now).map(ClientWork::Request),
             Err(refusal) => {
                 connection.charge(&mut self.accounts, 1, 0);
-                let origin = self.count_request(client, call, item);
+                let origin = self.count_request(client, (call, item), 0);
                 self.answer(origin, refused(refusal), RequestTimings::at_once(now), now);
                 None
             }
@@ -190,20 +190,25 @@ impl Connections {
         arrived: Instant,
     ) -> Option<ClientRequest> {
         let principal = self.all.get(client)?.principal;
-        let origin = self.count_request(client, call, item);
+        let bytes = match &request {
+            DataRequest::ListKeys { keys_max, .. } => usize::from(*keys_max) * LISTED_KEY_BYTES,
+            request => request.payload_bytes(),
+        };
+        let origin = self.count_request(client, (call, item), bytes);
         Some(ClientRequest { origin, principal, arrived, request })
     }
 
     /// Counts a client's request as in progress. Returns the `Origin`, the return address that routes the answer back
     /// to this connection.
-    fn count_request(&mut self, client: Ticket, call: Ticket, item: u16) -> Origin {
-        if let (Some(connection), Some(call)) = (self.all.get_mut(client), self.calls.get(call)) {
-            connection.in_flight += 1;
-            *if call.asked == RequestKind::Get { &mut connection.gets } else { &mut connection.writes } += 1;
-            let depth = connection.gets + connection.writes;
-            self.fair_share.on_request(client, &mut connection.share_use, depth, call.arrived);
-        }
-        Destination { home: self.shard, call, item }.to_origin()
+    #[inline]
+    fn count_request(&mut self, client: Ticket, (call, item): (Ticket, u16), bytes: usize) -> Origin {
+        let origin = Destination { home: self.shard, call, item }.to_origin();
+        let (Some(connection), Some(call)) = (self.all.get_mut(client), self.calls.get(call)) else { return origin };
+        connection.in_flight += 1;
+        *if call.asked == RequestKind::Get { &mut connection.gets } else { &mut connection.writes } += 1;
+        let depth = connection.gets + connection.writes;
+        self.fair_share.on_request(client, &mut connection.share_use, depth, call.arrived);
+        connection.claim(client, bytes, call.batch.is_some(), call.arrived).added_to(origin)
     }
 
     /// Handles the answer to a request. `timings` holds the timestamps of the request's processing stages. Once a Redis
@@ -220,6 +225,7 @@ impl Connections {
         let is_over_quota = QuotaRefusal::in_reply(&reply).is_some();
         if let DataReply::Refused { refusal: Refusal::Busy | Refusal::EpochTooOld, retry_after } = reply
             && !is_over_quota
+            && retry_after != Some(OVERLOAD_RETRY_AFTER)
             && !self.is_write_at_standby(ticket)
             && self.repeat_later(ticket, item, retry_after, now)
         {
@@ -256,6 +262,7 @@ impl Connections {
                 connection.count_refusal(&mut self.accounts, is_over_quota, call.prepaid.is_some());
             } else if let bytes @ 1.. = added_bytes(&reply, call.prepaid.unwrap_or(0) as usize) {
                 connection.charge(&mut self.accounts, 0, bytes as u64);
+                connection.uncharged_bytes += bytes;
                 call.moved_bytes += bytes;
                 call.key_of(item).into_iter().for_each(|key| self.hot_bytes.count_bytes(key.borrowed(), bytes, now));
             }

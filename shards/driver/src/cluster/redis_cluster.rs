@@ -143,6 +143,7 @@ fn refuses_requests(trouble: Trouble) -> bool {
         | Trouble::RequestsFail
         | Trouble::Throttled
         | Trouble::RedisRefused
+        | Trouble::Overloaded
         | Trouble::FutureVersions
         | Trouble::NoQuorum
         | Trouble::DiskSlow

@@ -75,7 +75,10 @@ impl Shard {
 
     fn perform(&mut self, now: Now, effect: Effect, out: &mut Outputs) {
         match effect {
-            Effect::Reply { origin, reply, timings } => out.push(Output::Reply { origin, reply, timings }),
+            Effect::Reply { origin, reply, timings } => {
+                self.admission.on_reply(origin, &reply, timings, now);
+                out.push(Output::Reply { origin, reply, timings });
+            }
             Effect::Changes { origin, outcome } => out.push(Output::Changes { origin, outcome }),
             Effect::Standby { origin, outcome } => out.push(Output::Standby { origin, outcome }),
             Effect::KeyInspected { origin, outcome } => out.push(Output::KeyInspected { origin, outcome }),

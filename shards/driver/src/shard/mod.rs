@@ -65,6 +65,7 @@ use rondo_protocol::wire::peer::{PeerMessage, Stamp};
 use rondo_protocol::{Effects, Event, ShardCore};
 use rondo_storage::{ReadResult, Recovered, ShardStore, WoundCause};
 
+use crate::admission::AdmissionControl;
 use crate::calls::Calls;
 use crate::cluster::control::{Control, Rate};
 use crate::cluster::introduction::Introduction;
@@ -107,6 +108,7 @@ pub struct Shard {
     phase: ShardPhase,
     counters: StoreCounters,
 
+    admission: AdmissionControl,
     core: ShardCore,
     effects: Effects,
     follow_ups: VecDeque<Event>,
@@ -209,6 +211,7 @@ impl Shard {
         }
         let mut shard = Shard {
             index,
+            admission: AdmissionControl::default(),
             core,
             store,
             device_reads: DeviceReads::default(),

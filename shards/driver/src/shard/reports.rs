@@ -1,5 +1,6 @@
 //! Collects from the parts of a shard what it reports to operators, to the first shard and to clients.
 
+use core::time::Duration;
 use std::sync::Arc;
 
 use rondo_protocol::cluster::gossip::MemberView;
@@ -14,6 +15,7 @@ use rondo_storage::catalogue::CatalogueReport;
 use rondo_storage::{DiskCondition, DiskReport};
 
 use super::Shard;
+use crate::admission::AdmissionCounters;
 use crate::cluster::control::Control;
 use crate::cluster::introduction::Introduction;
 use crate::cluster::placement::{has_lost_only_copy, keys_in_cluster};
@@ -40,7 +42,11 @@ impl Shard {
         // If the disk has a problem of its own to report, drop the protocol core's `DiskFailing`. It is less precise:
         // the core also reports a hung disk that way.
         let is_told = |trouble: &Trouble| disk.is_none() || *trouble != Trouble::DiskFailing;
+        // The time of a sync includes the waits for a core.
+        let overloaded = self.admission.is_overloaded().then_some(Trouble::Overloaded);
         core.filter(is_told)
+            .filter(|trouble| overloaded.is_none() || *trouble != Trouble::DiskSlow)
+            .chain(overloaded)
             .chain(disk)
             .chain(store)
             .chain(backlog)
@@ -48,6 +54,42 @@ impl Shard {
             .chain(lost)
             .chain(self.request_troubles.iter())
             .collect()
+    }
+
+    pub fn admission_counters(&self) -> AdmissionCounters {
+        self.admission.counters()
+    }
+
+    /// The limit on the cost of started requests, in small requests.
+    pub fn admission_limit(&self) -> u32 {
+        self.admission.limit()
+    }
+
+    /// Ends a second, in which the shard has run or waited for its core for `runnable_percent` of the time. Returns true
+    /// if the shard is overloaded.
+    pub fn end_second(&mut self, runnable_percent: u8) -> bool {
+        self.admission.end_second(runnable_percent);
+        self.admission.is_overloaded()
+    }
+
+    /// The number of client requests that have started or wait for admission.
+    pub fn unanswered(&self) -> usize {
+        self.core.in_flight() + self.admission.waiting()
+    }
+
+    /// True if requests are slow even with few of them in progress.
+    pub fn is_congested(&self) -> bool {
+        self.admission.is_congested()
+    }
+
+    /// The pause before the next client connection is accepted. It is zero unless a crowd of clients waits.
+    pub fn accept_pause(&self, now: Instant) -> Duration {
+        self.admission.accept_pause(now)
+    }
+
+    /// True if new connections may have waited in the kernel for longer than their clients.
+    pub fn has_delayed_connections(&self, now: Instant) -> bool {
+        self.admission.has_delayed_connections(now)
     }
 
     /// Sets the troubles that the shard's clients have met, and returns the former ones.

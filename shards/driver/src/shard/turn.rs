@@ -7,6 +7,7 @@ use rondo_storage::StoreRequest;
 
 use super::Shard;
 use super::own_copies::FromMemory;
+use crate::admission::limits::EXPIRY_INTERVAL;
 use crate::disk::DiskLook;
 use crate::limits::IDLE_TICK_INTERVAL;
 use crate::output::{Output, Outputs};
@@ -19,7 +20,7 @@ impl Shard {
         self.perform_all(now, out);
     }
 
-    /// Handles a client request: answers it from memory, or passes it to the core and performs the resulting effects.
+    /// Handles a client request: answers it from memory, passes it to the core, or lets it wait for admission.
     pub fn handle_request(&mut self, now: Now, request: ClientRequest, out: &mut Outputs) {
         let own = match self.read_own_copy(now, &request) {
             FromMemory::Reply(reply) => {
@@ -29,8 +30,29 @@ impl Shard {
             FromMemory::Copy(own) => Some(own),
             FromMemory::Nothing => None,
         };
-        self.core.request(now, request, own, &mut self.effects);
-        self.perform_all(now, out);
+        if self.admission.try_start(&request, now.instant) {
+            self.core.request(now, request, own, &mut self.effects);
+            self.perform_all(now, out);
+        } else {
+            self.admission.enqueue(request, now.instant, out);
+        }
+    }
+
+    /// Starts the requests that have waited for admission, as far as the limit has room.
+    #[inline]
+    fn start_admitted(&mut self, now: Now, out: &mut Outputs) {
+        while let Some(request) = self.admission.next(now.instant, out) {
+            let own = match self.read_own_copy(now, &request) {
+                FromMemory::Copy(own) => Some(own),
+                FromMemory::Reply(_) | FromMemory::Nothing => None,
+            };
+            self.core.request(now, request, own, &mut self.effects);
+            self.perform_all(now, out);
+        }
+        debug_assert!(
+            self.core.in_flight() != 0 || !self.admission.has_started_requests(),
+            "invariant 3 of admission control: a request has ended without a reply"
+        );
     }
 
     /// Runs timeouts and periodic work. Call it every few milliseconds or at [`Shard::next_tick`], and call
@@ -47,6 +69,7 @@ impl Shard {
             self.perform_all(now, out);
         }
         self.wake(now, out);
+        self.admission.tick(now, out);
         self.core.announce_stop(now, &mut self.effects);
         if self.peers.look_if_due(now.instant) {
             self.inform_partners(now);
@@ -92,7 +115,8 @@ impl Shard {
         let deadline = self.core.next_deadline().filter(|_| !self.log.is_sealing());
         let writes = self.throttle.batch_waits_until(now.instant, self.phase, &self.store, &self.checkpoint);
         let wanted = deadline.into_iter().chain(self.disk.next_look(now)).chain(writes).chain(self.peers.next_look());
-        wanted.fold(now.instant + IDLE_TICK_INTERVAL, Instant::min)
+        let longest = if self.admission.waiting() == 0 { IDLE_TICK_INTERVAL } else { EXPIRY_INTERVAL };
+        wanted.fold(now.instant + longest, Instant::min)
     }
 
     /// Ends an iteration of the event loop. Emits the work collected during the iteration: operations on the log,
@@ -100,6 +124,7 @@ impl Shard {
     pub fn end_turn(&mut self, now: Now, out: &mut Outputs) {
         self.perform_all(now, out);
         self.notify_overload(now, out);
+        self.start_admitted(now, out);
         self.begin_gets(now, out);
         self.cold_reads.flush(out);
         self.cache_checks.flush(out);
@@ -127,6 +152,7 @@ impl Shard {
     /// Refuses new client requests; those in progress continue.
     pub fn drain(&mut self) {
         self.core.stop();
+        self.admission.open();
         self.phase = self.phase.max(ShardPhase::Draining);
     }
 

@@ -21,7 +21,8 @@ const EXPECTED: [Trouble; 7] = [
     Trouble::Throttled,
 ];
 /// A busy machine has these troubles for some seconds.
-const OF_LOAD: [Trouble; 4] = [Trouble::ShardSilent, Trouble::DiskSlow, Trouble::RequestsFail, Trouble::HintsOverdue];
+const OF_LOAD: [Trouble; 5] =
+    [Trouble::ShardSilent, Trouble::DiskSlow, Trouble::Overloaded, Trouble::RequestsFail, Trouble::HintsOverdue];
 
 /// How far a client gets at a member's advertised address, from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -198,6 +198,12 @@ pub(super) fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -
              redis-multi = \"in-order\" allows MSET, RENAME and transactions on several keys."
                 .into(),
         ),
+        Trouble::Overloaded => (
+            format!("{} overloaded: requests wait, or are refused.", names.are()),
+            "`rondo slow` names the shards and the largest senders. Limit those with `rondo quota set`, or add CPU or \
+             nodes."
+                .into(),
+        ),
         Trouble::Unknown => (
             format!("{list} reports a problem that this version of rondo does not know."),
             "Run `rondo status --admin ADDR` for that node, with the rondo version that runs there.".into(),

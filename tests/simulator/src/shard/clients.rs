@@ -49,6 +49,7 @@ impl SimShard {
 
     /// Retries the refused requests of Redis clients, and continues the commands of clients that have disconnected.
     pub fn tick_clients(&mut self, now: Now, output: &mut Output) {
+        self.clients.set_congested(self.driver.is_congested());
         output.requests.extend(self.clients.take_repeated(now.instant));
         while let Some(client) = self.clients.next_postponed(now.instant, &self.driver) {
             self.process_client(now, client, output);

@@ -2,7 +2,7 @@
 //! lanes, from which they are later submitted as requests.
 
 use rondo_protocol::access::Principal;
-use rondo_protocol::now::Now;
+use rondo_protocol::now::{Instant, Now};
 use rondo_protocol::view::ClusterView;
 use rondo_redis::{Arguments, CommandIndex, Step, WatchState};
 
@@ -134,6 +134,8 @@ impl RedisClient<'_> {
         match self.state.input.next(&mut connection.incoming) {
             Ok(Some(arguments)) if arguments.is_empty() => NextCommand::Handled,
             Ok(Some(arguments)) => {
+                let is_alone = self.state.replies.is_empty() && !self.state.input.has_more(connection);
+                connection.pipelines_until = if is_alone { Instant::default() } else { Instant(u64::MAX) };
                 self.connections.counters.redis_commands += 1;
                 let command = CommandIndex::of(&arguments[0]);
                 command.into_iter().for_each(|command| self.shared.command_stats.count_calls(command, 1));

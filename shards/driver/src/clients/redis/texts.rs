@@ -1,5 +1,6 @@
 //! The errors that Redis clients receive for the outcomes of requests. Clients tell them apart by the first word.
 
+use rondo_protocol::limits::OVERLOAD_RETRY_AFTER;
 use rondo_protocol::wire::quota::QuotaRefusal;
 use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_redis::{CommandError, Protocol, Reply};
@@ -17,6 +18,9 @@ pub(super) const RUN_UNKNOWN: &str = "UNKNOWN it takes effect together with the 
 /// The error for a read that was combined into one request with a write whose outcome is unknown. The read is not
 /// retried, because it could then see the writes of later commands.
 pub(super) const READ_IN_DOUBT: &str = "TRYAGAIN the read failed: too few replicas have answered in time";
+
+/// The error of an overloaded shard. No library knows the word, so none repeats the command or its pipeline.
+const OVERLOADED: &str = "OVERLOADED not executed: the node has more requests than it can serve; try again later";
 
 pub(super) const NO_RIGHT_FOR_SCRIPTS: &str =
     "NOPERM this user has no permission to run scripts: they require read access to the keyspace";
@@ -65,6 +69,7 @@ pub(super) fn error_of(reply: &DataReply, is_read: bool) -> Option<String> {
         });
     }
     let text = match refusal {
+        Refusal::Busy if retry_after == Some(OVERLOAD_RETRY_AFTER) => OVERLOADED,
         Refusal::Busy | Refusal::EpochTooOld | Refusal::DeadlinePassed => {
             let millis = retry_after.map_or(20, |after| after.as_millis().max(1));
             return Some(format!("TRYAGAIN busy, try again after {millis} ms"));

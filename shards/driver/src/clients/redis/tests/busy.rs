@@ -2,9 +2,11 @@
 
 use core::time::Duration;
 
+use rondo_protocol::limits::OVERLOAD_RETRY_AFTER;
 use rondo_protocol::topology::site::{Site, SiteRole};
 
 use super::*;
+use crate::admission::Claim;
 use crate::clients::limits::WRITES_BYTES_MAX;
 
 #[test]
@@ -26,6 +28,26 @@ fn only_the_refused_keys_of_a_command_are_asked_again() {
         assert_eq!(world.finish(), reply, "{command}");
     }
     assert_eq!((world.clients.calls(), world.clients.connections.request_bytes), (0, 0));
+}
+
+#[test]
+fn an_overloaded_shard_may_refuse_a_command_that_is_alone_and_none_of_a_pipeline() {
+    let mut world = World::new();
+    let refusable = |world: &World| world.begun.iter().filter(|begun| Claim::of(begun.origin).is_interactive).count();
+    // The second command on `a` is sent when it is the only one left.
+    world.send("INCR a\nINCR b\n");
+    world.send("INCR a\n");
+    while !world.begun.is_empty() {
+        assert_eq!(refusable(&world), 0);
+        world.answer(0);
+    }
+    assert_eq!(world.read(), ":1 :1 :2");
+    world.send("INCR a\n");
+    assert_eq!(refusable(&world), 1);
+    let origin = world.begun.remove(0).origin;
+    world.tell(origin, DataReply::Refused { refusal: Refusal::Busy, retry_after: Some(OVERLOAD_RETRY_AFTER) });
+    assert!(world.read().starts_with("-OVERLOADED not executed") && !world.clients.has_repeated());
+    assert_eq!(world.ask("GET a"), "$1 2");
 }
 
 #[test]
