@@ -31,11 +31,13 @@ const HOT: f64 = 0.3;
 const DOMINANT: f64 = 0.7;
 /// The least rate of requests a second that can be a flood or a hot key.
 const RATE_MIN: f64 = 100.0;
+/// The number of overloaded shards that are named.
+const SHARDS_NAMED_MAX: usize = 3;
 
 /// A rule, and whether it applies also while the objective is met and no core is saturated.
 type Rule = (fn(&Findings<'_>) -> Option<LikeliestCause>, bool);
 
-const RULES: [Rule; 14] = [
+const RULES: [Rule; 15] = [
     (silent_member, false),
     (huge_value, false),
     (slow_disk, true),
@@ -44,6 +46,7 @@ const RULES: [Rule; 14] = [
     (hot_key, false),
     (flooding_user, false),
     (flooding_client, false),
+    (overloaded_shards, true),
     (saturated_core, false),
     (unreachable_member, false),
     (background_job, false),
@@ -138,6 +141,11 @@ impl Findings<'_> {
     /// True if a shard of `node` is saturated with its own work, so that messages queue up.
     fn is_saturated(&self, node: &str) -> bool {
         self.cores().any(|(name, core)| name == node && core.is_saturated() && core.waiting < core.running)
+            || self.is_overloaded(node)
+    }
+
+    fn is_overloaded(&self, node: &str) -> bool {
+        self.cores().any(|(name, core)| name == node && core.is_overloaded)
     }
 
     /// True if the amount of requests can be the cause: a core is busy with them.
@@ -203,7 +211,7 @@ fn huge_value(findings: &Findings<'_>) -> Option<LikeliestCause> {
 
 fn core_taken(findings: &Findings<'_>) -> Option<LikeliestCause> {
     // If any shard is really busy, it may be the one that takes the core: shards of several nodes can share a machine.
-    if findings.cores().any(|(_, core)| WORKING <= core.running && 0.5 <= core.demand()) {
+    if findings.cores().any(|(_, core)| core.is_overloaded || WORKING <= core.running && 0.5 <= core.demand()) {
         return None;
     }
     let (node, core) = findings.cores().max_by(|(_, one), (_, other)| one.waiting.total_cmp(&other.waiting))?;
@@ -220,7 +228,7 @@ fn slow_disk(findings: &Findings<'_>) -> Option<LikeliestCause> {
         times.sort_by_key(|(micros, ..)| *micros);
         let ((micros, name, node), others) = times.split_last()?;
         let usual = others.get(others.len().checked_sub(1)? / 2)?.0;
-        if *micros < (DISK_OUTLIER * usual).max(findings.period.objective_micros / 2) {
+        if *micros < (DISK_OUTLIER * usual).max(findings.period.objective_micros / 2) || findings.is_overloaded(name) {
             return None;
         }
         let text =
@@ -292,8 +300,32 @@ fn flooding_client(findings: &Findings<'_>) -> Option<LikeliestCause> {
     (has_others && findings.is_loaded() && findings.is_flood(client.requests)).then_some(cause)
 }
 
+fn overloaded_shards(findings: &Findings<'_>) -> Option<LikeliestCause> {
+    let shards: Vec<_> = findings.cores().filter(|(_, core)| core.is_overloaded).collect();
+    let named = shards.iter().take(SHARDS_NAMED_MAX).map(|(node, core)| format!("shard {} of {node}", core.shard));
+    let mut text = named.collect::<Vec<_>>().join(", ");
+    text += &match shards.len() {
+        0 => return None,
+        1 => " is overloaded".to_owned(),
+        2..=SHARDS_NAMED_MAX => " are overloaded".to_owned(),
+        all => format!(" and {} more are overloaded", all - SHARDS_NAMED_MAX),
+    };
+    let user = findings.largest(|node| &node.users);
+    if let Some((user, requests)) = user {
+        text += &format!("; user {user} sends {}", flood(findings, requests));
+    }
+    let clients = findings.nodes.iter().filter_map(|(_, node)| node.client.as_ref());
+    if let Some(client) = clients.max_by_key(|client| client.requests) {
+        text += &format!("; the busiest connection is from {}", client.address);
+    }
+    let remedy = "`rondo clients` lists the senders. Limit them with `rondo quota set`, or add CPU or nodes.";
+    let nodes: BTreeSet<&String> = shards.iter().map(|(node, _)| *node).collect();
+    let cause = blame("core", nodes, text, Some(remedy.to_owned()));
+    Some(LikeliestCause { user: user.map(|(user, _)| user.clone()), ..cause })
+}
+
 fn saturated_core(findings: &Findings<'_>) -> Option<LikeliestCause> {
-    let (node, core) = findings.busiest_core().filter(|(_, core)| core.is_saturated())?;
+    let (node, core) = findings.busiest_core().filter(|(_, core)| core.is_saturated() && !core.is_overloaded)?;
     let (saturated, all) = (findings.cores().filter(|(_, core)| core.is_saturated()).count(), findings.cores().count());
     let mut text =
         format!("shard {} of {node} is saturated: it runs {} of the time", core.shard, percent(core.running));

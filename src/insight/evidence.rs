@@ -50,6 +50,8 @@ pub(super) struct CoreEvidence {
     /// The shares of the time in which the shard ran, and in which it waited for its core.
     pub(super) running: f64,
     pub(super) waiting: f64,
+    /// True if the shard has had the trouble `overloaded` in the period.
+    pub(super) is_overloaded: bool,
     /// The shard's hottest key, its requests a second, and its share of the shard's requests.
     pub(super) hottest: Option<(ShownKey, f64, f64)>,
 }
@@ -149,7 +151,8 @@ fn core_of((shard, past): (u16, &ShardPast), seconds: &[&ShardSecond], period: P
         let rate = hot.requests_per_second;
         (ShownKey::of(&hot.key), rate, share(rate, past.hottest.requests_per_second))
     });
-    CoreEvidence { shard, running, waiting, hottest }
+    let is_overloaded = seconds.iter().any(|second| second.is_overloaded);
+    CoreEvidence { shard, running, waiting, is_overloaded, hottest }
 }
 
 /// The shares of these seconds in which a shard ran, and in which it waited for its core.

@@ -157,3 +157,14 @@ fn refused_and_delayed_requests_are_named_while_the_objective_holds() {
         "The P99 is within 10ms, but keyspace carts has reached its quota, and has refused 1,200 writes."
     );
 }
+
+#[test]
+fn an_overloaded_shard_is_named_with_its_largest_sender_and_blames_neither_disk_nor_network() {
+    let cause = cause_of(cluster(50), |node| {
+        node.cores[0] = CoreEvidence { running: 0.05, waiting: 0.9, is_overloaded: true, ..CoreEvidence::default() };
+        node.commit_micros = Some(40_000);
+        node.stalled_peers = ["n1", "n3"].map(|peer| (peer.to_owned(), 1.0)).into();
+    });
+    let named = "shard 0 of n2 is overloaded; user shop sends 2,700 requests a second, 90 % of all.";
+    assert!(cause.text.ends_with(named), "{}", cause.text);
+}
