@@ -211,6 +211,14 @@ tests:
       - { expr: *all, eval_time: 4m, exp_samples: [] }
       - { expr: *all, eval_time: 6m, exp_samples: [{ labels: '{alertname="RondoClockSkew"}', value: 1 }] }
 
+  - name: a node is overloaded for a minute, and later for good
+    interval: 15s
+    input_series:
+      - { series: 'rondo_trouble{job="rondo", instance="n1", trouble="overloaded"}', values: "1x4 0x15 1x100" }
+    promql_expr_test:
+      - { expr: *all, eval_time: 6m, exp_samples: [] }
+      - { expr: *all, eval_time: 20m, exp_samples: [{ labels: '{alertname="RondoOverloaded"}', value: 1 }] }
+
   - name: a clock was ahead and has been set back
     interval: 15s
     input_series:

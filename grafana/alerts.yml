@@ -138,6 +138,15 @@ groups:
           description: "The core did not run for {{ $value | humanizeDuration }}; other replicas had to serve its keys."
           runbook: docs/alerts.md#a-core-is-stalled
 
+      - alert: RondoOverloaded
+        expr: rondo_trouble{trouble="overloaded"} == 1
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} is overloaded"
+          description: "Requests wait or are refused. rondo slow names the shards and the largest senders."
+          runbook: docs/alerts.md#a-node-is-overloaded
+
       - alert: RondoNotWhole
         expr: rondo_in_sync == 0 or sum by (job, namespace, instance) (rondo_wounds) > 0
         for: 30m
@@ -242,7 +251,7 @@ groups:
 
       # Catch-all for problems without an alert of their own, including those that later versions add.
       - alert: RondoTrouble
-        expr: rondo_trouble{trouble!~"behind|clock-apart|disk-(failing|full|stalled)|merge-backlog|no-quorum|out-of-reach|requests-fail|shard-silent|stopping"} == 1
+        expr: rondo_trouble{trouble!~"behind|clock-apart|disk-(failing|full|stalled)|merge-backlog|no-quorum|out-of-reach|overloaded|requests-fail|shard-silent|stopping"} == 1
         for: 10m
         labels: { severity: ticket }
         annotations:
