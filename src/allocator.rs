@@ -1,7 +1,7 @@
-//! Returns freed memory to the system on a thread of its own.
+//! Returns freed memory to the system in a timer.
 //!
 //! mimalloc returns the free memory of the whole process a second after the first free, on the next thread that frees a
-//! page. That is nearly always a shard, and a memtable's worth takes it 10 ms. This thread comes before that second ends.
+//! page. That is nearly always a shard, and a memtable's worth takes it 10 ms. This timer fires before that second ends.
 
 #![expect(unsafe_code, reason = "declares a function of the allocator, and reads the arguments before `main`")]
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 // Links the library that has the function.
 use mimalloc as _;
-use rondo_shards::PeriodicThread;
+use rondo_shards::IntervalTimer;
 
 /// Leaves a quarter of mimalloc's `purge_delay` for the step itself, and for a late wake-up.
 const PURGE_INTERVAL: Duration = Duration::from_millis(750);
@@ -22,8 +22,8 @@ unsafe extern "C" {
     safe fn mi_collect(force: bool);
 }
 
-pub(crate) fn start_purging() -> io::Result<PeriodicThread> {
-    PeriodicThread::start("allocator", PURGE_INTERVAL, || {
+pub(crate) fn start_purging() -> io::Result<IntervalTimer> {
+    IntervalTimer::start("allocator", PURGE_INTERVAL, || {
         mi_collect(true);
         ControlFlow::Continue(())
     })

@@ -64,7 +64,7 @@ pub fn serve(flags: &ServeFlags) -> Outcome {
         stop_with_parent(parent)?;
     }
     crate::allocator::refuse_huge_pages();
-    let _purging = crate::allocator::start_purging().map_err(failed("cannot start the allocator's thread"))?;
+    let _purging = crate::allocator::start_purging().map_err(failed("cannot start the threads of the timers"))?;
     let live = Arc::new(LiveSettings::new(flags.clone(), settings.clone(), log_levels.clone()));
     let lifecycle = Arc::new(Lifecycle::starting());
     let jobs = Arc::new(Jobs::new(Arc::clone(&lifecycle)));

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use indicatif::HumanBytes;
 use rondo_protocol::node::NodeId;
-use rondo_shards::{Node, NodeStatus, PeriodicThread};
+use rondo_shards::{IntervalTimer, Node, NodeStatus};
 use rondo_storage::ClusterKey;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -48,10 +48,10 @@ struct MemberAnswer {
 type Named<'a> = (&'a str, &'a KeyReport);
 
 impl KeyWatch {
-    /// Starts a thread that periodically compares the members' encryption keys, until the node has stopped.
+    /// Starts a timer that compares the members' encryption keys, until the node has stopped.
     pub(crate) fn start(self: Arc<KeyWatch>, lifecycle: Arc<Lifecycle>) -> io::Result<()> {
         let mut answers = BTreeMap::new();
-        // Run one comparison before the thread starts. Otherwise the first status after a restart would have no
+        // Run one comparison before the timer starts. Otherwise the first status after a restart would have no
         // warnings, and would suggest that all members have the new encryption key.
         self.compare(&answers, &lifecycle);
         let look = move || {
@@ -60,7 +60,7 @@ impl KeyWatch {
             self.compare(&answers, &lifecycle);
             ControlFlow::Continue(())
         };
-        PeriodicThread::start_at_once("keys", KEYS_COMPARED_EVERY, look).map(PeriodicThread::detach)
+        IntervalTimer::start_at_once("keys", KEYS_COMPARED_EVERY, look).map(IntervalTimer::detach)
     }
 
     /// Updates the warnings and the node's health from the members' answers.

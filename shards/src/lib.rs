@@ -18,17 +18,18 @@ pub mod config;
 #[cfg(test)]
 #[path = "../tests/nodes/impostors.rs"]
 mod impostors;
+mod interval_timer;
 mod join;
 pub mod limits;
 mod net;
 pub mod node;
-mod periodic_thread;
 mod runtime;
 mod security;
 mod shard;
 pub mod status;
 
 pub use config::{CacheSizing, NodeConfig, RedisPort, Tuning};
+pub use interval_timer::IntervalTimer;
 pub use join::{FormerClusterWatch, FoundingCommand};
 pub use net::bind::bind_listener;
 pub use net::{TlsSession, notice_vanished_peers};
@@ -47,7 +48,6 @@ pub use node::repair::RepairView;
 pub use node::start_error::{ShardFailure, StartError};
 pub use node::start_topology::{has_left, stored_access};
 pub use node::{Node, Stopped};
-pub use periodic_thread::PeriodicThread;
 pub use rondo_driver::calls::{CallAnswer, CallFailure};
 pub use rondo_driver::clients::limits::SECONDS_KEPT;
 pub use rondo_driver::clients::{

@@ -71,6 +71,9 @@ pub const ADDRESSES_TRIED_MAX: usize = 4;
 /// How long a stopping node waits for its shards' threads to end, after it has drained its requests. When the time is
 /// up, the node abandons any thread that is stuck on a hung disk.
 pub const STOP_WITHIN: Duration = Duration::from_secs(15);
+/// A timer's step gets a thread of its own when it is overdue by this time. It is several times the longest step that
+/// does not block (10 ms, to return a memtable's memory), and a tenth of the shortest interval.
+pub const TIMER_LATE_AFTER: Duration = Duration::from_millis(50);
 /// Time between two checks of a file system: its free space, and whether it responds.
 pub const SPACE_LOOK_INTERVAL: Duration = Duration::from_millis(750);
 /// Minimum number of inodes to keep free, so that log segments and checkpoint files can still be created.

@@ -1,4 +1,4 @@
-//! The thread that runs the scheduled backups of the cluster, and prunes old backups. [`super::turns`] decides.
+//! The timer that runs the scheduled backups of the cluster, and prunes old backups. [`super::turns`] decides.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -12,7 +12,7 @@ use rondo_common::backups::retention::Retention;
 use rondo_common::clock::unix_millis;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::topology::{BackupAge, BackupSchedule};
-use rondo_shards::{Node, NodeStatus, PeriodicThread, Phase};
+use rondo_shards::{IntervalTimer, Node, NodeStatus, Phase};
 use serde_json::{Value, json};
 
 use super::turns::{BackupTurns, PeerAnswer, ScheduleAction, ScheduleEvent, ScheduleFacts, as_of};
@@ -31,7 +31,7 @@ struct Scheduler {
     turns: BackupTurns,
 }
 
-/// Spawns the thread that starts scheduled backups when they are due. It runs until the node has stopped.
+/// Starts the timer that begins scheduled backups when they are due. It runs until the node has stopped.
 pub(crate) fn start(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>) -> io::Result<()> {
     lifecycle.with_node(|node| jobs.backup_record().open(node.data()));
     let mut scheduler = Scheduler { lifecycle, jobs, schedule: (None, None), turns: BackupTurns::default() };
@@ -40,7 +40,7 @@ pub(crate) fn start(lifecycle: Arc<Lifecycle>, jobs: Arc<Jobs>) -> io::Result<()
         scheduler.look(&status);
         ControlFlow::Continue(())
     };
-    PeriodicThread::start_at_once("backup-schedule", BACKUP_SCHEDULE_LOOK_INTERVAL, look).map(PeriodicThread::detach)
+    IntervalTimer::start_at_once("backup-schedule", BACKUP_SCHEDULE_LOOK_INTERVAL, look).map(IntervalTimer::detach)
 }
 
 /// Merges `news` into this member's record of the cluster's last backups, and sends the result to the reachable

@@ -29,7 +29,7 @@ pub(crate) use rondo_common::admin_api::MayRead;
 use rondo_common::admin_api::insight::{NodeReload, ReloadReport};
 use rondo_common::admin_api::overview::LoadHistory;
 use rondo_shards::limits::SECOND;
-use rondo_shards::{Node, NodeConfig, PeriodicThread};
+use rondo_shards::{IntervalTimer, Node, NodeConfig};
 
 use crate::api::RestTotals;
 use crate::calls::Question;
@@ -71,7 +71,7 @@ impl Insight {
         *locked(&self.history) = history;
     }
 
-    /// Loads the record of commands, and starts the thread that takes samples until the node stops.
+    /// Loads the record of commands, and starts the timer that takes samples until the node stops.
     pub(crate) fn start(self: Arc<Insight>, lifecycle: Arc<Lifecycle>, config: &NodeConfig) -> io::Result<()> {
         self.commands.open(config.data.clone(), config.keyring());
         let mut second = 0;
@@ -80,7 +80,7 @@ impl Insight {
             second += 1;
             sampled.map_or(ControlFlow::Break(()), ControlFlow::Continue)
         };
-        PeriodicThread::start("insight", SECOND, sample).map(PeriodicThread::detach)
+        IntervalTimer::start("insight", SECOND, sample).map(IntervalTimer::detach)
     }
 
     fn each_second(&self, node: &Node, second: u64) {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use rondo_common::admin_api::jobs::ScrubParams;
 use rondo_common::clock::unix_millis;
 use rondo_common::config::ScrubSchedule;
-use rondo_shards::PeriodicThread;
+use rondo_shards::IntervalTimer;
 
 use super::{JobKind, Jobs, NotBegun};
 use crate::limits::SCRUB_LOOK_INTERVAL;
@@ -22,7 +22,7 @@ use crate::limits::SCRUB_LOOK_INTERVAL;
 /// The name of the file, in the data directory, that stores the time of the last scrub.
 const LAST: &str = "last-scrub";
 
-/// Spawns a thread that starts a scrub whenever one is due. The thread runs until the process exits.
+/// Starts a timer that begins a scrub whenever one is due. It runs until the process exits.
 pub(crate) fn start(
     jobs: Arc<Jobs>,
     data: PathBuf,
@@ -47,7 +47,7 @@ pub(crate) fn start(
         }
         ControlFlow::Continue(())
     };
-    PeriodicThread::start("scrub-schedule", SCRUB_LOOK_INTERVAL, look).map(PeriodicThread::detach)
+    IntervalTimer::start("scrub-schedule", SCRUB_LOOK_INTERVAL, look).map(IntervalTimer::detach)
 }
 
 fn begin(jobs: &Jobs, schedule: ScrubSchedule) {

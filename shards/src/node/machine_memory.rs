@@ -8,8 +8,8 @@ use std::{fs, io};
 
 use super::control_group::{Limit, limit_files, own_groups, read_limit};
 use crate::config::CacheSizing;
+use crate::interval_timer::IntervalTimer;
 use crate::limits::MEMORY_LOOK_INTERVAL;
-use crate::periodic_thread::PeriodicThread;
 
 const MEMORY: Limit = Limit { controller: "memory", unified: "memory.max", legacy: "memory.limit_in_bytes" };
 /// Above this limit the kernel throttles all processes of the group. Cgroup v1 has no such limit.
@@ -24,21 +24,20 @@ pub fn memory_of_machine() -> Option<u64> {
     scopes().map(|scope| scope.total).min()
 }
 
-/// Handle of the thread that monitors how much memory is available beyond a reserve. Dropping the handle ends the
-/// thread.
+/// Monitors how much memory is available beyond a reserve, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct MemoryWatch {
     /// The available memory minus the reserve that caches must leave free, in bytes. It is negative if memory is short,
     /// and `i64::MAX` if it is unknown or not monitored.
     pub(crate) headroom: Arc<AtomicI64>,
-    _thread: Option<PeriodicThread>,
+    _timer: Option<IntervalTimer>,
 }
 
 impl MemoryWatch {
     pub(crate) fn start(sizing: CacheSizing) -> io::Result<MemoryWatch> {
         let headroom = Arc::new(AtomicI64::new(i64::MAX));
         if sizing != CacheSizing::Yielding {
-            return Ok(MemoryWatch { headroom, _thread: None });
+            return Ok(MemoryWatch { headroom, _timer: None });
         }
         let published = Arc::clone(&headroom);
         let look = move || {
@@ -46,11 +45,11 @@ impl MemoryWatch {
             published.store(least.unwrap_or(i64::MAX), Ordering::Relaxed);
         };
         look();
-        let thread = PeriodicThread::start("memory", MEMORY_LOOK_INTERVAL, move || {
+        let timer = IntervalTimer::start("memory", MEMORY_LOOK_INTERVAL, move || {
             look();
             ControlFlow::Continue(())
         })?;
-        Ok(MemoryWatch { headroom, _thread: Some(thread) })
+        Ok(MemoryWatch { headroom, _timer: Some(timer) })
     }
 }
 

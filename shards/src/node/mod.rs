@@ -80,9 +80,9 @@ pub struct Node {
     executors: Vec<JoinHandle<bool>>,
     directory: NodeDir,
     failures: flume::Receiver<ShardFailure>,
-    /// Handles of the threads that monitor the shards' file systems; dropping them ends the threads.
+    /// Monitors of the shards' file systems; dropping them ends their timers.
     spaces: Vec<SpaceWatch>,
-    /// Handle of the thread that monitors the machine's memory; dropping it ends the thread.
+    /// Monitor of the machine's memory; dropping it ends its timer.
     _memory_watch: MemoryWatch,
     /// The initial limit of each shard's object cache.
     cache_limit: CacheLimit,

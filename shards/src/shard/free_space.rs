@@ -1,5 +1,4 @@
-//! Monitors the free space and responsiveness of a shard's file system, from a separate thread that can afford to
-//! block.
+//! Monitors the free space and responsiveness of a shard's file system, in a timer, which can afford to block.
 //!
 //! A shard starts to refuse puts before the disk is completely full. The log could fill the disk to the last block, but
 //! a full disk leaves sorted stores damaged or impossible to open. The shard accepts puts again only when clearly more
@@ -24,8 +23,8 @@ use rondo_storage::limits::{DISK_STALLED_AFTER, PAGE_BYTES};
 use rondo_storage::{DiskSpace, Room, has_shut_down, use_direct_io};
 use rustix::fs::{OFlags, fcntl_getfl};
 
+use crate::interval_timer::IntervalTimer;
 use crate::limits::{INODES_FREE_MIN, SPACE_LOOK_INTERVAL};
-use crate::periodic_thread::PeriodicThread;
 
 /// The file that the probe writes, in the shard's directory.
 const PROBE_NAME: &str = "probe";
@@ -64,14 +63,14 @@ impl Reading {
     }
 }
 
-/// The last observed state of a shard's file system, shared between the monitoring thread and the shard.
+/// The last observed state of a shard's file system, shared between the timer and the shard.
 #[derive(Debug, Default)]
 pub(crate) struct FreeSpace {
     free_bytes: AtomicU64,
     free_inodes: AtomicU64,
     /// The bytes that work which grows the data must leave free.
     reserve_bytes: AtomicU64,
-    /// The free-space state: a variant of [`Room`], encoded as a number. The monitoring thread writes this field last.
+    /// The free-space state: a variant of [`Room`], encoded as a number. The timer writes this field last.
     /// A reader that sees a new value here therefore also sees the new values of the other fields.
     kind: AtomicU64,
     /// The start time of the file system check in progress, or 0 if there is none. It is stored as microseconds since
@@ -170,19 +169,18 @@ impl FreeSpace {
     }
 }
 
-/// Handle of the thread that monitors a shard's file system. Dropping it ends the thread without waiting for a check in
-/// progress, which may hang.
+/// Monitors a shard's file system until it is dropped. Dropping does not wait for a check in progress, which may hang.
 #[derive(Debug)]
 pub(crate) struct SpaceWatch {
     pub(crate) space: Arc<FreeSpace>,
     /// The device number of the file system.
     device: Option<u64>,
-    _thread: PeriodicThread,
+    _timer: IntervalTimer,
 }
 
 impl SpaceWatch {
-    /// Checks the file system of `directory` immediately, and then periodically on a new thread. Each shard has its own
-    /// thread, so that one hung file system does not block the checks of other shards.
+    /// Checks the file system of `directory` immediately, and then periodically. Each shard has its own
+    /// timer, so that one hung file system does not block the checks of other shards.
     pub(crate) fn start(shard: usize, directory: PathBuf, keep_free_bytes: u64) -> io::Result<SpaceWatch> {
         SpaceWatch::with_interval(shard, directory, keep_free_bytes, SPACE_LOOK_INTERVAL)
     }
@@ -226,7 +224,7 @@ impl SpaceWatch {
         let inode = fs::metadata(&directory).ok().map(|found| (found.dev(), found.ino()));
         space.look(&directory, inode, keep_free_bytes);
         let (seen, mut probe) = (Arc::clone(&space), Probe::new(&directory));
-        let thread = PeriodicThread::start(&format!("space-{shard}"), interval, move || {
+        let timer = IntervalTimer::start(&format!("space-{shard}"), interval, move || {
             seen.begin_look();
             seen.look(&directory, inode, keep_free_bytes);
             if !seen.room().is_unusable() {
@@ -235,7 +233,7 @@ impl SpaceWatch {
             seen.end_look();
             ControlFlow::Continue(())
         })?;
-        Ok(SpaceWatch { space, device: inode.map(|(device, _)| device), _thread: thread })
+        Ok(SpaceWatch { space, device: inode.map(|(device, _)| device), _timer: timer })
     }
 }
 
@@ -363,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_thread_saw_is_what_the_shard_reads() -> io::Result<()> {
+    fn what_the_timer_saw_is_what_the_shard_reads() -> io::Result<()> {
         let home = tempfile::tempdir()?;
         let (own, aside) = (home.path().join("own"), home.path().join("aside"));
         fs::create_dir(&own)?;
@@ -376,7 +374,7 @@ mod tests {
             }
         };
         assert_ne!(watch.space.room(), Room::Gone);
-        // From here on, only the thread checks the directory.
+        // From here on, only the timer checks the directory.
         fs::rename(&own, &aside)?;
         await_gone(true);
         fs::rename(&aside, &own)?;
