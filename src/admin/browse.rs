@@ -23,10 +23,12 @@ pub(super) async fn values(State(admin): State<Admin>, head: Parts) -> Result<Re
     // Serve only one `/values` request at a time to bound memory, because an object can be several MiB in size.
     let _turn = std::sync::Arc::clone(&admin.values_turn).lock_owned().await;
     let found = get_values(&admin.client(&head).await?, &query).await?;
-    let needs_objects = 1 < found.values.len() && found.expires_at.is_some();
-    let Some(key) = ObjectKey::new(&query.keyspace, &query.key).filter(|_| needs_objects) else {
+    // The get has returned the earliest expiry time. Only the replicas know those of the other values.
+    if found.values.len() <= 1 || found.expires_at.is_none() {
         return Ok(VALUES.respond(&key_values(&query.key, &found, &[])));
-    };
+    }
+    let key = ObjectKey::new(&query.keyspace, &query.key);
+    let key = key.ok_or_else(|| refusal(StatusCode::BAD_REQUEST, "a key must have 1 to 4096 bytes"))?;
     let answer = admin.ask_shards(move |node| {
         let holdings = node.key_inspection(key).and_then(Result::ok).ok_or_else(silent)?;
         Ok::<_, Refusal>(VALUES.respond(&key_values(&query.key, &found, &holdings)))

@@ -4,12 +4,13 @@
 //! Both read through a client that is logged in as the caller, so they see the same data as that user's applications.
 
 use axum::http::StatusCode;
-use bytes::{Bytes, BytesMut};
-use rondo_client::{Client, Error, Get, KeysWanted, Options, Refusal as Reason};
+use bytes::BytesMut;
+use rondo_client::{Client, Error, Get, KeysWanted, Options, Refusal as NodeRefusal};
 use rondo_common::admin_api::keys::{KeyListing, KeyValues, ListedKey, ListedValue, value_digest};
 use rondo_common::text::{text_or_base64, unix_millis_of};
 use rondo_protocol::causality::Hlc;
 use rondo_protocol::effect::Holding;
+use rondo_protocol::object::{EncodedObject, SiblingKind};
 use rondo_protocol::view::ConflictPolicy;
 use rondo_protocol::wire::peer::FetchAnswer;
 
@@ -20,49 +21,82 @@ use crate::limits::{PAGE_KEYS, PAGE_VALUE_BYTES_MAX};
 /// Returns one page of keys, with the cursor of the next page.
 pub(crate) async fn list_keys(client: &Client, query: &Query) -> Result<KeyListing, Refusal> {
     let wanted = KeysWanted::new().prefix(&query.prefix).cursor(query.cursor).count(PAGE_KEYS);
-    let page = client.keys(&wanted, &Options::new().keyspace(&query.keyspace)).await.map_err(refusal_of)?;
-    let keys = page.keys.iter().map(|key| text_or_base64(key)).map(|(key, key_base64)| ListedKey { key, key_base64 });
-    Ok(KeyListing { keys: keys.collect(), cursor: page.next.map(|next| next.to_string()) })
+    let options = Options::new().keyspace(&query.keyspace);
+    let page = client.keys(&wanted, &options).await.map_err(refusal_of)?;
+
+    let mut keys = Vec::new();
+    for key in &page.keys {
+        let (key, key_base64) = text_or_base64(key);
+        keys.push(ListedKey { key, key_base64 });
+    }
+    Ok(KeyListing { keys, cursor: page.next.map(|next| next.to_string()) })
 }
 
+/// Reads the key of `query`, as an application does.
 pub(crate) async fn get_values(client: &Client, query: &Query) -> Result<Get, Refusal> {
-    client.get(&query.key, &Options::new().keyspace(&query.keyspace)).await.map_err(refusal_of)
+    let options = Options::new().keyspace(&query.keyspace);
+    client.get(&query.key, &options).await.map_err(refusal_of)
 }
 
-/// Describes a key's values: the first bytes of each value, with its size and expiry time. `found` is the result of an
-/// ordinary read, which has only the earliest expiry time. The individual times come from the replicas' responses in
-/// `holdings`.
+/// Describes each value in `found`: its first bytes, size, digest and expiry time.
+///
+/// A get returns only the earliest expiry time of all values. The time of each value therefore comes from `holdings`,
+/// the objects of the replicas. A value that is missing there gets the earliest time.
 pub(crate) fn key_values(key: &[u8], found: &Get, holdings: &[Holding]) -> KeyValues {
-    let objects = holdings.iter().filter_map(|holding| match &holding.answer {
-        Some(FetchAnswer::Object(object) | FetchAnswer::Checked(object)) => Some(object),
-        Some(FetchAnswer::Nothing | FetchAnswer::Digest(_) | FetchAnswer::Refused(_) | FetchAnswer::Covered) | None => {
-            None
-        }
-    });
-    let merged = objects.cloned().reduce(|all, next| all.merge(&next, ConflictPolicy::Siblings, &mut BytesMut::new()));
-    let mut siblings: Vec<_> = merged.iter().flat_map(|object| object.siblings()).map(|it| it.kind).collect();
-    siblings.sort_by_key(|kind| kind.expires_at().map_or(u64::MAX, Hlc::millis));
-    let listed = |value: &Bytes| {
-        // Siblings may have equal bytes, so each one is used once.
-        let equal = siblings.iter().rposition(|kind| kind.value() == Some(value));
-        let own = equal.map(|index| siblings.remove(index).expires_at().map(Hlc::millis));
-        let expires_at = own.unwrap_or(found.expires_at.map(unix_millis_of));
-        let (text, value_base64) = text_or_base64(beginning(value, PAGE_VALUE_BYTES_MAX / found.values.len()));
-        ListedValue { value: text, value_base64, bytes: value.len(), digest: value_digest(value), expires_at }
-    };
+    let stored = merge_objects(holdings);
+    let mut siblings = stored.as_ref().map(siblings_by_expiry).unwrap_or_default();
+
+    let mut values = Vec::new();
+    for value in &found.values {
+        // Siblings may have equal bytes, so each one is matched only once. The one that expires last is matched first.
+        let expires_at = match siblings.iter().rposition(|sibling| sibling.value() == Some(value)) {
+            Some(index) => siblings.remove(index).expires_at().map(Hlc::millis),
+            None => found.expires_at.map(unix_millis_of),
+        };
+        let shown = truncate(value, PAGE_VALUE_BYTES_MAX / found.values.len());
+        let (text, value_base64) = text_or_base64(shown);
+        let digest = value_digest(value);
+        values.push(ListedValue { value: text, value_base64, bytes: value.len(), digest, expires_at });
+    }
+
     let (key, key_base64) = text_or_base64(key);
-    KeyValues { key, key_base64, values: found.values.iter().map(listed).collect() }
+    KeyValues { key, key_base64, values }
 }
 
-/// Returns a prefix of a value, at most `bytes` bytes long. UTF-8 text is truncated at a character boundary.
-fn beginning(value: &[u8], bytes: usize) -> &[u8] {
-    &value[..str::from_utf8(value).map_or(bytes.min(value.len()), |text| text.floor_char_boundary(bytes))]
+/// Merges the objects that the replicas have sent, and keeps all siblings. Returns `None` if no replica has sent one.
+fn merge_objects(holdings: &[Holding]) -> Option<EncodedObject> {
+    let mut merged: Option<EncodedObject> = None;
+    for holding in holdings {
+        let Some(FetchAnswer::Object(object) | FetchAnswer::Checked(object)) = &holding.answer else { continue };
+        merged = Some(match merged {
+            Some(merged) => merged.merge(object, ConflictPolicy::Siblings, &mut BytesMut::new()),
+            None => object.clone(),
+        });
+    }
+    merged
 }
 
+/// The siblings of `object` in the order in which they expire. Those without an expiry time come last.
+fn siblings_by_expiry(object: &EncodedObject) -> Vec<SiblingKind<'_>> {
+    let mut siblings: Vec<_> = object.siblings().map(|sibling| sibling.kind).collect();
+    siblings.sort_by_key(|sibling| sibling.expires_at().map_or(u64::MAX, Hlc::millis));
+    siblings
+}
+
+/// Returns at most the first `bytes_max` bytes of `value`. UTF-8 text is cut at a character boundary.
+fn truncate(value: &[u8], bytes_max: usize) -> &[u8] {
+    let end = match str::from_utf8(value) {
+        Ok(text) => text.floor_char_boundary(bytes_max),
+        Err(_) => bytes_max.min(value.len()),
+    };
+    &value[..end]
+}
+
+/// Chooses the HTTP status for an error of the client.
 fn refusal_of(error: Error) -> Refusal {
     match error {
         Error::BadInput(_) => refusal(StatusCode::BAD_REQUEST, error),
-        Error::Refused { refusal: Reason::UnknownKeyspace, .. } => refusal(StatusCode::NOT_FOUND, error),
+        Error::Refused { refusal: NodeRefusal::UnknownKeyspace, .. } => refusal(StatusCode::NOT_FOUND, error),
         _ => refusal(StatusCode::SERVICE_UNAVAILABLE, error),
     }
 }
@@ -73,8 +107,8 @@ mod tests {
 
     #[test]
     fn text_that_is_cut_stays_text() {
-        assert_eq!(beginning("aü".as_bytes(), 2), b"a");
-        assert_eq!(beginning(b"\xffab", 2), b"\xffa");
-        assert_eq!(beginning(b"a", 2), b"a");
+        assert_eq!(truncate("aü".as_bytes(), 2), b"a");
+        assert_eq!(truncate(b"\xffab", 2), b"\xffa");
+        assert_eq!(truncate(b"a", 2), b"a");
     }
 }
