@@ -3,11 +3,13 @@
 
 mod backups;
 mod bucket;
+mod disk_contents;
 mod formats;
 mod memory_store;
 
 pub use backups::{BackupChain, locate, locate_block};
 pub use bucket::MemoryBucket;
+pub use disk_contents::{DiskContents, FileId, PowerCut};
 pub use formats::{Format, segment_around};
 pub use memory_store::MemorySortedStore;
 

@@ -3,9 +3,9 @@
 //! It can also fail, be full or hang ([`SimDisk::set_mode`]).
 //!
 //! Each shard has one. An operation starts at the first poll of its future and ends when the world completes it
-//! ([`SimDisk::complete`]). [`contents`] models the effects of a crash.
+//! ([`SimDisk::complete`]). [`DiskContents`] models the effects of a crash.
 
-pub mod contents;
+mod crash;
 mod runs;
 
 use core::future::Future;
@@ -19,13 +19,13 @@ use std::rc::Rc;
 
 use rondo_driver::DiskLook;
 use rondo_storage::limits::PAGE_BYTES;
+use rondo_storage::testing::{DiskContents, FileId};
 use rondo_storage::{Disk, DiskFile, Room};
 
 use crate::fault::DiskMode;
 use crate::profile::DiskMix;
 use crate::random::{Permille, Random};
-pub use contents::CrashDamage;
-use contents::{Contents, FileId};
+pub use crash::CrashDamage;
 pub use runs::RunDirectory;
 
 /// A handle on one shard's directory.
@@ -42,7 +42,7 @@ pub struct SimFile {
 
 #[derive(Debug)]
 struct State {
-    contents: Contents,
+    contents: DiskContents,
     mix: DiskMix,
     random: Random,
     times: u32,
@@ -88,7 +88,7 @@ impl SimDisk {
     /// An empty disk.
     pub fn new(mix: DiskMix, random: Random) -> SimDisk {
         let state = State {
-            contents: Contents::default(),
+            contents: DiskContents::default(),
             mix,
             random,
             times: 1,
@@ -111,7 +111,7 @@ impl SimDisk {
     }
 
     /// Calls `work` with the files, without latency or faults.
-    pub fn with_contents<T>(&self, work: impl FnOnce(&mut Contents) -> T) -> T {
+    pub fn with_contents<T>(&self, work: impl FnOnce(&mut DiskContents) -> T) -> T {
         work(&mut self.state.borrow_mut().contents)
     }
 
@@ -177,7 +177,7 @@ impl SimDisk {
         state.under_way.clear();
         state.begun.clear();
         state.held.clear();
-        state.contents.crash(&state.mix, &mut state.random)
+        crash::crash(&mut state.contents, &state.mix, &mut state.random)
     }
 }
 

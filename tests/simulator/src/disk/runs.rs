@@ -4,10 +4,11 @@
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use rondo_storage::testing::{DiskContents, FileId};
 use rondo_storage::{Disk, DiskFile, DiskSpace};
 use rustix::io::Errno;
 
-use super::contents::{Contents, CrashDamage, FileId};
+use super::crash::{CrashDamage, crash};
 use crate::fault::RunsMode;
 use crate::profile::DiskMix;
 use crate::random::{Permille, Random};
@@ -28,7 +29,7 @@ pub struct RunFile {
 
 #[derive(Debug, Default)]
 struct State {
-    contents: Contents,
+    contents: DiskContents,
     /// The power fails after so many further changes.
     changes_left: Option<usize>,
     /// Set while the disk fails intermittently.
@@ -50,7 +51,7 @@ impl RunDirectory {
     }
 
     /// Makes a change, unless the disk fails.
-    fn change<T>(&self, change: impl FnOnce(&mut Contents) -> io::Result<T>) -> io::Result<T> {
+    fn change<T>(&self, change: impl FnOnce(&mut DiskContents) -> io::Result<T>) -> io::Result<T> {
         let state = &mut *self.state();
         state.version += 1;
         if let Some(left) = &mut state.changes_left {
@@ -63,7 +64,7 @@ impl RunDirectory {
     }
 
     /// Makes a change that needs space.
-    fn grow<T>(&self, change: impl FnOnce(&mut Contents) -> io::Result<T>) -> io::Result<T> {
+    fn grow<T>(&self, change: impl FnOnce(&mut DiskContents) -> io::Result<T>) -> io::Result<T> {
         if self.state().mode == RunsMode::Full {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -109,7 +110,7 @@ impl RunDirectory {
     }
 
     /// Calls `work` with the files, without faults. After a change the store must be opened again.
-    pub fn with_contents<T>(&self, work: impl FnOnce(&mut Contents) -> T) -> T {
+    pub fn with_contents<T>(&self, work: impl FnOnce(&mut DiskContents) -> T) -> T {
         work(&mut self.state().contents)
     }
 
@@ -132,7 +133,7 @@ impl RunDirectory {
         self.set_mode(RunsMode::Healthy);
         let state = &mut *self.state();
         (state.changes_left, state.failing, state.has_failed_read) = (None, None, false);
-        state.contents.crash(mix, random)
+        crash(&mut state.contents, mix, random)
     }
 
     /// Durably corrupts one byte of a file.
@@ -193,7 +194,7 @@ impl Disk for RunDirectory {
 }
 
 impl RunFile {
-    fn change(&self, change: impl FnOnce(&mut Contents, FileId)) -> io::Result<()> {
+    fn change(&self, change: impl FnOnce(&mut DiskContents, FileId)) -> io::Result<()> {
         self.directory.change(|contents| {
             change(contents, self.file);
             Ok(())
@@ -207,7 +208,7 @@ impl DiskFile for RunFile {
     async fn write_at(&self, buffer: Vec<u8>, offset: u64) -> io::Result<()> {
         let end = offset + buffer.len() as u64;
         let grows = self.directory.state().contents.len(self.file) < end;
-        let write = |contents: &mut Contents| {
+        let write = |contents: &mut DiskContents| {
             contents.write(self.file, offset, buffer);
             Ok(())
         };

@@ -6,12 +6,12 @@
 use rondo_protocol::causality::VersionVector;
 use rondo_protocol::node::NodeId;
 use rondo_protocol::ring::ObjectKey;
+use rondo_storage::testing::DiskContents;
 use rondo_storage::{StorageError, Wounds};
 
 use super::{MajorityLoss, World};
 use crate::checkers::losses::KeyLoss;
 use crate::cluster::Cluster;
-use crate::disk::contents::Contents;
 use crate::disk::{SimDisk, Work, poll};
 use crate::fault::{FaultKind, Seat, StoredFile};
 use crate::history::Key;
@@ -249,7 +249,7 @@ fn is_intact(cluster: &Cluster, node: &Node, key: &ObjectKey) -> bool {
 
 /// The shard and path of each of a node's files of this kind.
 fn files_of(node: &Node, kind: StoredFile) -> Vec<(usize, String)> {
-    let paths = |contents: &mut Contents| -> Vec<String> {
+    let paths = |contents: &mut DiskContents| -> Vec<String> {
         let names = contents.list("").unwrap_or_default().into_iter();
         let mut paths: Vec<String> = match kind {
             StoredFile::Run(_) => names.filter(|name| name.starts_with("run-")).collect(),
@@ -267,7 +267,7 @@ fn files_of(node: &Node, kind: StoredFile) -> Vec<(usize, String)> {
 }
 
 /// Calls `work` with the directory that holds a shard's files of this kind.
-fn with_contents<T>(node: &Node, shard: usize, kind: StoredFile, work: impl FnOnce(&mut Contents) -> T) -> T {
+fn with_contents<T>(node: &Node, shard: usize, kind: StoredFile, work: impl FnOnce(&mut DiskContents) -> T) -> T {
     match kind {
         StoredFile::Run(_) => node.sorted[shard].directory().with_contents(work),
         StoredFile::Segment(_) => node.disks[shard].with_contents(work),

@@ -1,37 +1,29 @@
 //! The contents of a simulated disk in two states: the visible one and the durable one.
 //!
-//! A write is visible at once and durable after a sync. A power cut keeps, loses or garbles each unsynced ("wet") piece
-//! independently. After a failed sync, later syncs report success without making those pieces durable. Directory
-//! changes form a journal: a power cut keeps a prefix of it that includes the synced part.
-
-#[cfg(test)]
-mod tests;
+//! A write is visible at once and durable after a sync. After a failed sync, later syncs report success without making
+//! those writes durable. The changes of each directory form a journal. A [`PowerCut`] decides which parts of the unsynced
+//! writes survive, and which prefix of each journal.
 
 use std::collections::BTreeMap;
 use std::io;
-
-use crate::profile::DiskMix;
-use crate::random::Random;
 
 /// Identifies a file independently of its name, like an inode number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct FileId(usize);
 
-/// Counts the effects of a power cut.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct CrashDamage {
-    pub kept: u64,
-    /// Unsynced pieces that were lost.
-    pub lost: u64,
-    /// Unsynced pieces that were corrupted.
-    pub garbled: u64,
-    /// Directory changes that were lost.
-    pub names_lost: u64,
+/// Decides what a power cut leaves of the unsynced changes.
+pub trait PowerCut {
+    /// Calls `keep` for each part of a write of `bytes` that reaches the disk, with its offset in the write.
+    fn tear_write(&mut self, bytes: &[u8], keep: impl FnMut(usize, &[u8]));
+    /// Whether a preallocation reaches the disk.
+    fn keeps_length(&mut self) -> bool;
+    /// How many of the `changes` in a directory's journal reach the disk.
+    fn names_kept(&mut self, changes: usize) -> usize;
 }
 
 /// A directory tree and its files.
 #[derive(Clone, Debug, Default)]
-pub struct Contents {
+pub struct DiskContents {
     files: Vec<FileBytes>,
     names: BTreeMap<String, FileId>,
     durable_names: BTreeMap<String, FileId>,
@@ -43,12 +35,12 @@ pub struct Contents {
 struct FileBytes {
     seen: Vec<u8>,
     durable: Vec<u8>,
-    wet: Vec<Wet>,
+    unsynced: Vec<UnsyncedWrite>,
     writes: u64,
 }
 
 #[derive(Clone, Debug)]
-struct Wet {
+struct UnsyncedWrite {
     number: u64,
     offset: usize,
     /// A sync of this write failed, so no later sync makes it durable.
@@ -64,7 +56,7 @@ enum NameChange {
     Remove { name: String },
 }
 
-impl Contents {
+impl DiskContents {
     pub fn create(&mut self, path: &str) -> io::Result<FileId> {
         if self.names.contains_key(path) {
             return Err(io::ErrorKind::AlreadyExists.into());
@@ -138,7 +130,7 @@ impl Contents {
         seen[from..seen.len().min(from.saturating_add(bytes))].to_vec()
     }
 
-    /// A mark that covers all writes to the file so far, to pass to [`Contents::sync`].
+    /// A mark that covers all writes to the file so far, to pass to [`DiskContents::sync`].
     pub fn written(&self, file: FileId) -> u64 {
         self.files[file.0].writes
     }
@@ -146,15 +138,15 @@ impl Contents {
     /// Makes the writes up to the mark `written` durable.
     pub fn sync(&mut self, file: FileId, written: u64) {
         let file = &mut self.files[file.0];
-        for wet in file.wet.extract_if(.., |wet| wet.number < written && !wet.is_forgotten) {
-            wet.dry(&mut file.durable);
+        for write in file.unsynced.extract_if(.., |write| write.number < written && !write.is_forgotten) {
+            write.apply(&mut file.durable);
         }
     }
 
     /// Records that the sync of the writes up to the mark `written` failed.
     pub fn fail_sync(&mut self, file: FileId, written: u64) {
-        let wet = self.files[file.0].wet.iter_mut().filter(|wet| wet.number < written);
-        wet.for_each(|wet| wet.is_forgotten = true);
+        let failed = self.files[file.0].unsynced.iter_mut().filter(|write| write.number < written);
+        failed.for_each(|write| write.is_forgotten = true);
     }
 
     /// Makes the file at least that long.
@@ -170,9 +162,24 @@ impl Contents {
         self.files[file.0].seen.len() as u64
     }
 
+    /// All visible bytes of the file.
+    pub fn bytes(&self, file: FileId) -> &[u8] {
+        &self.files[file.0].seen
+    }
+
     /// All bytes of the file at `path`, if there is one.
     pub fn bytes_of(&self, path: &str) -> Option<Vec<u8>> {
-        Some(self.files[self.names.get(path)?.0].seen.clone())
+        Some(self.bytes(*self.names.get(path)?).to_vec())
+    }
+
+    /// The paths of all files in order, with their visible bytes.
+    pub fn files(&self) -> impl Iterator<Item = (&String, &[u8])> {
+        self.names.iter().map(|(path, file)| (path, self.bytes(*file)))
+    }
+
+    /// Durably replaces the bytes of a file, also for those who have it open.
+    pub fn set_bytes(&mut self, file: FileId, bytes: Vec<u8>) {
+        self.files[file.0] = FileBytes::durable(bytes);
     }
 
     /// Replaces the file at `path` with `bytes`, or removes it. All writes are durable afterwards, as they are on a
@@ -185,26 +192,34 @@ impl Contents {
         }
         for file in &mut self.files {
             file.durable.clone_from(&file.seen);
-            file.wet.clear();
+            file.unsynced.clear();
         }
         self.durable_names.clone_from(&self.names);
         self.journals.clear();
     }
 
-    pub fn crash(&mut self, mix: &DiskMix, random: &mut Random) -> CrashDamage {
-        let mut damage = CrashDamage::default();
+    /// The number of unsynced writes and preallocations of all files.
+    pub fn unsynced_writes(&self) -> usize {
+        self.files.iter().map(|file| file.unsynced.len()).sum()
+    }
+
+    /// The number of unsynced changes of each directory.
+    pub fn unsynced_names(&self) -> impl Iterator<Item = usize> {
+        self.journals.values().map(Vec::len)
+    }
+
+    /// Asks `cut` about each unsynced write and then about each directory, and leaves only what is durable.
+    pub fn cut_power(&mut self, cut: &mut impl PowerCut) {
         for file in &mut self.files {
-            file.crash(mix, random, &mut damage);
+            file.cut_power(cut);
         }
         for journal in self.journals.values_mut() {
-            let kept = random.index(journal.len() + 1);
-            damage.names_lost += (journal.len() - kept) as u64;
+            let kept = cut.names_kept(journal.len());
             for change in journal.drain(..).take(kept) {
                 change.apply(&mut self.durable_names);
             }
         }
         self.names.clone_from(&self.durable_names);
-        damage
     }
 
     fn change(&mut self, path: &str, change: NameChange) {
@@ -213,39 +228,43 @@ impl Contents {
     }
 }
 
+/// Builds a disk from paths and bytes, all of them durable.
+impl FromIterator<(String, Vec<u8>)> for DiskContents {
+    fn from_iter<I: IntoIterator<Item = (String, Vec<u8>)>>(files: I) -> DiskContents {
+        let mut contents = DiskContents::default();
+        for (path, bytes) in files {
+            contents.names.insert(path, FileId(contents.files.len()));
+            contents.files.push(FileBytes::durable(bytes));
+        }
+        contents.durable_names.clone_from(&contents.names);
+        contents
+    }
+}
+
 impl FileBytes {
+    fn durable(bytes: Vec<u8>) -> FileBytes {
+        FileBytes { seen: bytes.clone(), durable: bytes, ..FileBytes::default() }
+    }
+
     fn add(&mut self, offset: usize, bytes: Option<Vec<u8>>) {
-        self.wet.push(Wet { number: self.writes, offset, is_forgotten: false, bytes });
+        self.unsynced.push(UnsyncedWrite { number: self.writes, offset, is_forgotten: false, bytes });
         self.writes += 1;
     }
 
-    fn crash(&mut self, mix: &DiskMix, random: &mut Random, damage: &mut CrashDamage) {
-        for wet in self.wet.drain(..) {
-            let Some(bytes) = &wet.bytes else {
-                if random.happens(mix.kept) {
-                    wet.dry(&mut self.durable);
-                }
-                continue;
-            };
-            for (place, piece) in bytes.chunks(mix.piece_bytes).enumerate() {
-                let offset = wet.offset + place * mix.piece_bytes;
-                if random.happens(mix.kept) {
-                    put(&mut self.durable, offset, piece);
-                    damage.kept += 1;
-                } else if random.happens(mix.garbled) {
-                    put(&mut self.durable, offset, &garble(piece, random));
-                    damage.garbled += 1;
-                } else {
-                    damage.lost += 1;
-                }
+    fn cut_power(&mut self, cut: &mut impl PowerCut) {
+        for write in self.unsynced.drain(..) {
+            if let Some(bytes) = &write.bytes {
+                cut.tear_write(bytes, |offset, piece| put(&mut self.durable, write.offset + offset, piece));
+            } else if cut.keeps_length() {
+                write.apply(&mut self.durable);
             }
         }
         self.seen.clone_from(&self.durable);
     }
 }
 
-impl Wet {
-    fn dry(&self, durable: &mut Vec<u8>) {
+impl UnsyncedWrite {
+    fn apply(&self, durable: &mut Vec<u8>) {
         match &self.bytes {
             Some(bytes) => put(durable, self.offset, bytes),
             None => durable.resize(durable.len().max(self.offset), 0),
@@ -269,16 +288,6 @@ impl NameChange {
             }
         }
     }
-}
-
-// Corrupts a piece from a random offset on. An intact header before a corrupt body is the hardest case for recovery.
-fn garble(piece: &[u8], random: &mut Random) -> Vec<u8> {
-    let from = random.index(piece.len().max(1));
-    let mut garbled = piece.to_vec();
-    for byte in &mut garbled[from..] {
-        *byte ^= random.between(1, 255) as u8;
-    }
-    garbled
 }
 
 fn put(bytes: &mut Vec<u8>, offset: usize, piece: &[u8]) {

@@ -14,7 +14,7 @@ fn mix(kept: u16, garbled: u16) -> DiskMix {
 }
 
 fn crash_after(synced: &[u8], wet: &[u8], mix: DiskMix) -> (Vec<u8>, CrashDamage) {
-    let mut contents = Contents::default();
+    let mut contents = DiskContents::default();
     let file = contents.create("log").expect("the name is free");
     let changes = contents.journal_end("");
     contents.sync_dir("", changes);
@@ -22,7 +22,7 @@ fn crash_after(synced: &[u8], wet: &[u8], mix: DiskMix) -> (Vec<u8>, CrashDamage
     let written = contents.written(file);
     contents.sync(file, written);
     contents.write(file, synced.len() as u64, wet.to_vec());
-    let damage = contents.crash(&mix, &mut Random::from_seed(1));
+    let damage = crash(&mut contents, &mix, &mut Random::from_seed(1));
     let file = contents.open("log").expect("its name was synced");
     (contents.read(file, 0, usize::MAX), damage)
 }
@@ -43,24 +43,24 @@ fn each_wet_piece_has_its_own_fate() {
 
 #[test]
 fn a_write_after_the_sync_began_stays_wet() {
-    let mut contents = Contents::default();
+    let mut contents = DiskContents::default();
     let file = contents.create("log").expect("the name is free");
     contents.write(file, 0, vec![1; 512]);
     let begun = contents.written(file);
     contents.write(file, 512, vec![2; 512]);
     contents.sync(file, begun);
-    assert_eq!(contents.files[0].durable, [1; 512]);
-    assert_eq!(contents.files[0].wet.len(), 1);
+    assert_eq!(crash(&mut contents, &mix(0, 0), &mut Random::from_seed(1)).lost, 1);
+    assert_eq!(contents.bytes(file), [1; 512]);
 }
 
 #[test]
 fn a_crash_keeps_a_first_part_of_the_changes_of_names() {
     for seed in 0..20 {
-        let mut contents = Contents::default();
+        let mut contents = DiskContents::default();
         for name in ["a", "b", "c"] {
             contents.create(name).expect("the name is free");
         }
-        contents.crash(&mix(0, 0), &mut Random::from_seed(seed));
+        crash(&mut contents, &mix(0, 0), &mut Random::from_seed(seed));
         let left = contents.list("").expect("the root is there");
         assert!(["a", "b", "c"].starts_with(&left.iter().map(String::as_str).collect::<Vec<_>>()));
     }
