@@ -144,10 +144,6 @@ impl History {
                 drop(self.store.checkpoint(&table(deletes, 0))());
             }
             3 => {
-                // A power cut replays the trace of the disk, which lacks the changes of this test.
-                let log = (self.memtable.clone(), self.lsn);
-                self.start(self.disk.copy());
-                (self.memtable, self.lsn) = log;
                 self.disk.power_off_after(self.dice.roll(30) as usize);
                 self.checkpoint();
                 drop(self.store.compact());

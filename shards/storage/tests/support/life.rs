@@ -1,7 +1,7 @@
 //! A varied workload on one shard (a *life*), with a record of which versions must and may be readable after a power
 //! cut at any point.
 
-use super::power_cut::{AtPowerCut, Change};
+use super::power_cut::{AtPowerCut, Change, contents_of};
 use super::traced::{Files, TracedDisk};
 use super::{Dice, Seen, Shard, small_options};
 use rondo_storage::{MemorySortedStore, StorageError, finish_checkpoint, run_ready, write_checkpoint};
@@ -260,12 +260,12 @@ pub fn read_all(shard: &mut Shard, sorted: &MemorySortedStore) -> Vec<Option<u64
 
 /// Iterates over the points for a power cut in a trace: before the first change, and after each one.
 pub fn power_cuts<'a>(before: &Files, trace: &'a [Change]) -> impl Iterator<Item = (usize, AtPowerCut)> + use<'a> {
-    let mut cut = AtPowerCut::begin(before);
+    let mut contents = contents_of(before);
     (0..=trace.len()).map(move |at| {
         if let Some(change) = at.checked_sub(1).and_then(|at| trace.get(at)) {
-            cut.pass(change);
+            change.apply(&mut contents);
         }
-        (at, cut.clone())
+        (at, AtPowerCut(contents.clone()))
     })
 }
 

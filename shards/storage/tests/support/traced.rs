@@ -1,10 +1,10 @@
 //! An in-memory disk that records every change, so that a power cut can be simulated at any of them.
 
 use super::Dice;
-use super::power_cut::{AtPowerCut, Change, write};
+use super::power_cut::{AtPowerCut, Change, contents_of, files_of};
 use crate::keyring;
 use rondo_storage::limits::PAGE_BYTES;
-use rondo_storage::testing::RawFile;
+use rondo_storage::testing::{DiskContents, FileId, RawFile};
 use rondo_storage::{ClusterKey, DataFile, Disk, DiskFile, DiskSpace, run_ready};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,21 +18,18 @@ pub type Files = BTreeMap<String, Vec<u8>>;
 #[derive(Debug, Default)]
 struct State {
     trace: Vec<Change>,
-    contents: Vec<Vec<u8>>,
-    names: BTreeMap<String, usize>,
-    /// The files before the first change.
-    before: Files,
+    contents: DiskContents,
     faults: BTreeMap<usize, io::ErrorKind>,
     power_off_at: Option<usize>,
     steps: usize,
     /// The number of reads, and their total size in bytes.
     reads: (usize, usize),
     /// Pages of files that cannot be read, until they are written again.
-    unreadable: BTreeSet<(usize, usize)>,
+    unreadable: BTreeSet<(FileId, usize)>,
     /// A byte of a file that is wrong in its next read alone.
-    garbled: Option<(usize, usize)>,
+    garbled: Option<(FileId, usize)>,
     /// Files of which a write or a sync has failed, and whether they were touched afterwards.
-    failed: BTreeSet<usize>,
+    failed: BTreeSet<FileId>,
     touched_after_failure: bool,
     /// The limit on the total size of all files, in bytes; `None`: unlimited.
     capacity: Option<usize>,
@@ -50,19 +47,28 @@ impl State {
         self.faults.get(&(self.steps - 1)).map_or(Ok(()), |kind| Err(io::Error::from(*kind)))
     }
 
+    fn change(&mut self, change: Change) {
+        change.apply(&mut self.contents);
+        self.trace.push(change);
+    }
+
+    fn file(&self, path: &str) -> FileId {
+        self.contents.open(path).expect("the file exists")
+    }
+
     fn used(&self) -> usize {
-        let pages = |file: &Vec<u8>| file.chunks(PAGE_BYTES).filter(|page| page.iter().any(|byte| *byte != 0)).count();
-        self.names.values().map(|&file| pages(&self.contents[file])).sum::<usize>() * PAGE_BYTES
+        let pages = |file: &[u8]| file.chunks(PAGE_BYTES).filter(|page| page.iter().any(|byte| *byte != 0)).count();
+        self.contents.files().map(|(_, bytes)| pages(bytes)).sum::<usize>() * PAGE_BYTES
     }
 
     /// Fails with `StorageFull` if the file cannot grow to `bytes`.
-    fn check_room(&self, file: usize, bytes: usize) -> io::Result<()> {
-        let more = bytes.saturating_sub(self.contents[file].len());
+    fn check_room(&self, file: FileId, bytes: usize) -> io::Result<()> {
+        let more = bytes.saturating_sub(self.contents.bytes(file).len());
         let fits = self.capacity.is_none_or(|capacity| more == 0 || self.used() + more <= capacity);
         if fits { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
     }
 
-    fn touch(&mut self, file: usize) {
+    fn touch(&mut self, file: FileId) {
         self.touched_after_failure |= self.failed.contains(&file);
     }
 }
@@ -78,7 +84,7 @@ pub struct TracedFile(DataFile<StoredFile>);
 #[derive(Debug)]
 pub struct StoredFile {
     disk: TracedDisk,
-    id: usize,
+    id: FileId,
     /// False while the head is written, so that creating a file counts as one step.
     is_begun: AtomicBool,
 }
@@ -90,9 +96,7 @@ impl TracedDisk {
 
     /// A disk with these files, all of them durable.
     pub fn with(files: &Files) -> TracedDisk {
-        let contents = files.values().cloned().collect();
-        let names = files.keys().cloned().zip(0..).collect();
-        TracedDisk(Arc::new(Mutex::new(State { contents, names, before: files.clone(), ..State::default() })))
+        TracedDisk(Arc::new(Mutex::new(State { contents: contents_of(files), ..State::default() })))
     }
 
     /// Sets the capacity of the disk, in bytes.
@@ -146,9 +150,7 @@ impl TracedDisk {
 
     /// The disk after a power cut, in one of the states that it may then be in.
     pub fn after_power_cut(&self, dice: &mut Dice) -> TracedDisk {
-        let state = self.state();
-        let mut cut = AtPowerCut::begin(&state.before);
-        state.trace.iter().for_each(|change| cut.pass(change));
+        let cut = AtPowerCut(self.state().contents.clone());
         let choice: Vec<u64> = cut.choices().into_iter().map(|choice| dice.roll(choice)).collect();
         TracedDisk::with(&cut.state(&choice))
     }
@@ -172,8 +174,8 @@ impl TracedDisk {
         // Corruption may truncate a file within a page.
         bytes.truncate(head_bytes() + content.len());
         let mut state = self.state();
-        let file = state.names[path];
-        state.contents[file] = bytes;
+        let file = state.file(path);
+        state.contents.set_bytes(file, bytes);
     }
 
     /// Wraps the keys of a file under another cluster key, as a start of a node does.
@@ -184,14 +186,14 @@ impl TracedDisk {
     /// Makes these pages of a file unreadable.
     pub fn fail_reads(&self, path: &str, pages: Range<usize>) {
         let mut state = self.state();
-        let file = state.names[path];
+        let file = state.file(path);
         state.unreadable.extend(pages.map(|page| (file, head_bytes() / PAGE_BYTES + page)));
     }
 
     /// Makes the next read of this byte return a wrong one.
     pub fn garble_once(&self, path: &str, offset: usize) {
         let mut state = self.state();
-        state.garbled = Some((state.names[path], head_bytes() + offset));
+        state.garbled = Some((state.file(path), head_bytes() + offset));
     }
 
     pub fn has_garbled(&self) -> bool {
@@ -199,7 +201,7 @@ impl TracedDisk {
     }
 
     pub fn lose(&self, path: &str) {
-        self.state().names.remove(path);
+        self.state().contents.replace(path, None);
     }
 
     /// Removes the marks of log segments. A segment whose first batch is torn has none.
@@ -208,10 +210,7 @@ impl TracedDisk {
     }
 
     pub fn put_file(&self, path: &str, bytes: &[u8]) {
-        let mut state = self.state();
-        let file = state.contents.len();
-        state.contents.push(stored(bytes));
-        state.names.insert(path.to_owned(), file);
+        self.state().contents.replace(path, Some(stored(bytes)));
     }
 
     /// Renames a file, replacing any existing one.
@@ -245,13 +244,12 @@ impl TracedDisk {
     }
 
     pub fn paths(&self) -> Vec<String> {
-        self.state().names.keys().cloned().collect()
+        self.state().contents.files().map(|(path, _)| path.clone()).collect()
     }
 
     /// The current bytes of all files, unsynced writes included.
     pub fn files(&self) -> Files {
-        let state = self.state();
-        state.names.iter().map(|(path, &file)| (path.clone(), state.contents[file].clone())).collect()
+        files_of(&self.state().contents)
     }
 }
 
@@ -279,13 +277,11 @@ impl Disk for TracedDisk {
     async fn create(&self, path: &str) -> io::Result<TracedFile> {
         self.before_change().await;
         let mut state = self.state();
-        if state.names.contains_key(path) {
+        if state.contents.open(path).is_ok() {
             return Err(io::Error::from(io::ErrorKind::AlreadyExists));
         }
         state.step()?;
-        let file = state.contents.len();
-        state.contents.push(Vec::new());
-        state.names.insert(path.to_owned(), file);
+        let file = state.contents.create(path)?;
         state.trace.push(Change::Create { path: path.to_owned(), file });
         drop(state);
         let file =
@@ -295,7 +291,7 @@ impl Disk for TracedDisk {
     }
 
     async fn open(&self, path: &str) -> io::Result<TracedFile> {
-        let id = self.state().names.get(path).copied().ok_or(io::Error::from(io::ErrorKind::NotFound))?;
+        let id = self.state().contents.open(path)?;
         DataFile::resume(StoredFile { disk: self.clone(), id, is_begun: AtomicBool::new(true) }, &keyring())
             .map(TracedFile)
     }
@@ -304,28 +300,24 @@ impl Disk for TracedDisk {
         self.before_change().await;
         let mut state = self.state();
         state.step()?;
-        let file = state.names.remove(from).ok_or(io::Error::from(io::ErrorKind::NotFound))?;
-        state.names.insert(to.to_owned(), file);
-        state.trace.push(Change::Rename { from: from.to_owned(), to: to.to_owned() });
+        state.contents.open(from)?;
+        state.change(Change::Rename { from: from.to_owned(), to: to.to_owned() });
         Ok(())
     }
 
     async fn remove(&self, path: &str) -> io::Result<()> {
         self.before_change().await;
         let mut state = self.state();
-        if !state.names.contains_key(path) {
-            return Err(io::Error::from(io::ErrorKind::NotFound));
-        }
+        state.contents.open(path)?;
         state.step()?;
-        state.names.remove(path);
-        state.trace.push(Change::Remove { path: path.to_owned() });
+        state.change(Change::Remove { path: path.to_owned() });
         Ok(())
     }
 
     async fn list(&self, dir: &str) -> io::Result<Vec<String>> {
         let prefix = if dir.is_empty() { String::new() } else { format!("{dir}/") };
         let state = self.state();
-        let inside = state.names.keys().filter_map(|path| path.strip_prefix(&prefix));
+        let inside = state.contents.files().filter_map(|(path, _)| path.strip_prefix(&prefix));
         Ok(inside.filter(|name| !name.contains('/')).map(str::to_owned).collect())
     }
 
@@ -337,7 +329,7 @@ impl Disk for TracedDisk {
         self.before_change().await;
         let mut state = self.state();
         state.step()?;
-        state.trace.push(Change::SyncDir { dir: dir.to_owned() });
+        state.change(Change::SyncDir { dir: dir.to_owned() });
         Ok(())
     }
 
@@ -352,7 +344,7 @@ impl RawFile for StoredFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut state = self.disk.state();
         state.reads = (state.reads.0 + 1, state.reads.1 + buffer.len());
-        let content = &state.contents[self.id];
+        let content = state.contents.bytes(self.id);
         let from = content.len().min(offset as usize);
         let to = content.len().min(from + buffer.len());
         if (from / PAGE_BYTES..to.div_ceil(PAGE_BYTES)).any(|page| state.unreadable.contains(&(self.id, page))) {
@@ -368,44 +360,38 @@ impl RawFile for StoredFile {
     /// A write that fails may still have reached the disk, in part.
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.disk.state();
-        let (offset, end) = (offset as usize, offset as usize + bytes.len());
+        let end = offset as usize + bytes.len();
         state.check_room(self.id, end)?;
         state.touch(self.id);
         let outcome = if self.is_begun.load(Ordering::Relaxed) { state.step() } else { Ok(()) };
         if outcome.is_err() {
             state.failed.insert(self.id);
         }
-        let change = Change::Write { file: self.id, offset, bytes: bytes.to_vec() };
-        write(&mut state.contents, &change, |_| true);
-        state.trace.push(change);
-        let pages = offset / PAGE_BYTES..end / PAGE_BYTES;
+        state.change(Change::Write { file: self.id, offset, bytes: bytes.to_vec() });
+        let pages = offset as usize / PAGE_BYTES..end / PAGE_BYTES;
         state.unreadable.retain(|(file, page)| *file != self.id || !pages.contains(page));
         outcome
     }
 
     fn length(&self) -> io::Result<u64> {
-        Ok(self.disk.state().contents[self.id].len() as u64)
+        Ok(self.disk.state().contents.len(self.id))
     }
 
     fn preallocate(&self, bytes: u64) -> io::Result<()> {
         let mut state = self.disk.state();
         state.check_room(self.id, bytes as usize)?;
         state.step()?;
-        let change = Change::Length { file: self.id, bytes: bytes as usize };
-        write(&mut state.contents, &change, |_| true);
-        state.trace.push(change);
+        state.change(Change::Length { file: self.id, bytes });
         Ok(())
     }
 
     /// A hole is traced as a write of zeros: it is durable after the next sync, and possibly earlier.
     fn punch(&self, offset: u64, bytes: u64) -> io::Result<()> {
         let mut state = self.disk.state();
-        if state.contents[self.id].len() as u64 <= offset {
+        if state.contents.len(self.id) <= offset {
             return Ok(());
         }
-        let change = Change::Write { file: self.id, offset: offset as usize, bytes: vec![0; bytes as usize] };
-        write(&mut state.contents, &change, |_| true);
-        state.trace.push(change);
+        state.change(Change::Write { file: self.id, offset, bytes: vec![0; bytes as usize] });
         Ok(())
     }
 
@@ -417,7 +403,7 @@ impl RawFile for StoredFile {
             state.failed.insert(self.id);
         }
         let (file, is_ok) = (self.id, outcome.is_ok());
-        state.trace.push(if is_ok { Change::Sync { file } } else { Change::SyncFailed { file } });
+        state.change(if is_ok { Change::Sync { file } } else { Change::SyncFailed { file } });
         outcome
     }
 }
