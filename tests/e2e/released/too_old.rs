@@ -1,7 +1,7 @@
 //! Members, sites and nodes that are older than 0.6.0 are refused with the upgrade step.
 
 use super::joining::cluster_with_joiner;
-use super::{SIXTH, released, unpack_program};
+use super::{FIFTH, SIXTH, released, unpack_program};
 use crate::support::shell::Shell;
 use crate::support::{TestCluster, eventually, http_json};
 
@@ -34,4 +34,22 @@ fn a_link_or_a_command_to_a_node_of_0_5_0_names_the_step() {
         let (code, said) = shell.try_run(&line);
         assert!(code != 0 && names_the_step(&said), "{line}: {code}: {said}");
     }
+}
+
+#[test]
+#[ignore = "second tier: needs the released programs"]
+fn a_primary_refuses_an_older_standby_with_the_step() {
+    let primary = TestCluster::start(1, 1);
+    let shell = Shell::beside(&primary);
+    for release in [FIFTH, SIXTH] {
+        let Some(folder) = released(release) else { return };
+        let mut standby = TestCluster::lay_out(1, 1);
+        let old = unpack_program(&folder, standby.directory.path());
+        standby.node(0).program.clone_from(&old);
+        standby.found();
+        let (from, at) = (primary.nodes()[0].client, standby.nodes()[0].admin);
+        let (code, said) = shell.try_run(&format!("{} standby follow {from} --admin {at}", old.display()));
+        assert!(code != 0 && names_the_step(&said), "{release}: {code}: {said}");
+    }
+    shell.expect("rondo standby status", 0, "has no standby");
 }
