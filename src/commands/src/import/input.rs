@@ -257,17 +257,26 @@ pub(super) mod tests {
     /// Test helper that parses `bytes` as an import file. Returns `key=value` for each record and `line: reason` for
     /// each rejected row, or the error that stopped the parsing.
     pub(in crate::import) fn read(bytes: impl Into<Vec<u8>>, flags: &str) -> Result<Vec<String>, String> {
+        read_with_notes(bytes, flags).map(|(items, _)| items)
+    }
+
+    /// Like [`read`], but also returns the notes for the summary.
+    pub(in crate::import) fn read_with_notes(
+        bytes: impl Into<Vec<u8>>,
+        flags: &str,
+    ) -> Result<(Vec<String>, Vec<String>), String> {
         let Flags { flags } = Flags::parse_from(["import"].into_iter().chain(flags.split_whitespace()));
         let (mut sink, chunks) = Sink::unbounded();
         let input = Input::new("file", Box::new(Cursor::new(bytes.into())), &flags).map_err(|it| it.message)?;
-        input.read(&flags, &mut sink).and_then(|_| sink.flush()).map_err(|failure| failure.message)?;
+        let notes = input.read(&flags, &mut sink).map_err(|failure| failure.message)?;
+        sink.flush().map_err(|failure| failure.message)?;
         let shown = |Item { origin, content }| match (origin, content) {
             (_, Ok(record)) => [&record.key[..], b"=", &record.values[0].bytes].concat(),
             (Origin::Line(line), Err(reject)) => format!("{line}: {}", reject.reason).into_bytes(),
             (Origin::Key(_), Err(_)) => panic!("files have lines"),
         };
         let items = chunks.try_iter().flat_map(|chunk| chunk.items).map(shown);
-        Ok(items.map(|item| String::from_utf8_lossy(&item).into_owned()).collect())
+        Ok((items.map(|item| String::from_utf8_lossy(&item).into_owned()).collect(), notes))
     }
 
     fn gzip(bytes: &[u8]) -> Vec<u8> {

@@ -19,6 +19,9 @@ use layout::Layout;
 pub(super) use rows::Escapes;
 use rows::{Flaw, Row, Rows};
 
+/// Keys that spreadsheets give to a row of sums. They can be real keys too, so the row is stored, with a note.
+const TOTALS: [&str; 4] = ["total", "totals", "grand total", "sum"];
+
 /// Parses the CSV or TSV rows of `text`, and passes them to `sink`. `head` is a copy of the start of `text`, used to
 /// detect the layout. Returns notes to print in the import's final summary.
 pub(super) fn read(head: &[u8], mut text: Text, flags: &FileFlags, sink: &mut Sink) -> Result<Vec<String>, Failure> {
@@ -28,6 +31,7 @@ pub(super) fn read(head: &[u8], mut text: Text, flags: &FileFlags, sink: &mut Si
     let (mut rows, mut row) =
         (Rows::new(text, layout.dialect, layout.start.line, flags.row_bytes_max()), Row::default());
     let (mut count, mut padded_keys) = (0_u64, 0_u64);
+    let mut total_line = None;
     while rows.read(&mut row).map_err(|error| bad_input(format!("line {}: {error}", row.line)))? {
         count += u64::from(!row.is_blank());
         if row.is_blank() || count == 1 && !flags.no_header {
@@ -41,11 +45,14 @@ pub(super) fn read(head: &[u8], mut text: Text, flags: &FileFlags, sink: &mut Si
             _ => record_of(&row, &layout, flags),
         };
         padded_keys += u64::from(record.as_ref().is_ok_and(|record| record.key.trim_ascii() != record.key));
+        total_line = record.as_ref().is_ok_and(is_total).then_some(row.line);
         sink.push(Origin::Line(row.line), record.map_err(|reason| Reject::new(reason, &row.text)))?;
     }
     let keys_do = if padded_keys == 1 { "key begins or ends" } else { "keys begin or end" };
     let padded = (0 < padded_keys).then(|| format!("{padded_keys} {keys_do} with white space, which was kept"));
-    Ok([layout.describe(flags)].into_iter().chain(padded).collect())
+    let total =
+        total_line.map(|line| format!("the last row, in line {line}, looks like a total, and counts as a record"));
+    Ok([layout.describe(flags)].into_iter().chain(padded).chain(total).collect())
 }
 
 fn record_of(row: &Row, layout: &Layout, flags: &FileFlags) -> Result<Record, String> {
@@ -62,6 +69,10 @@ fn record_of(row: &Row, layout: &Layout, flags: &FileFlags) -> Result<Record, St
     Err(format!("a quoted cell {problem}{extent}; use --no-quotes if quotes are ordinary characters"))
 }
 
+fn is_total(record: &Record) -> bool {
+    TOTALS.iter().any(|word| record.key.trim_ascii().eq_ignore_ascii_case(word.as_bytes()))
+}
+
 /// True for the line of dashes that SQL shells and Markdown put below a header.
 fn is_ruler(row: &Row) -> bool {
     let is_dashes = |cell: &[u8]| cell.iter().all(|byte| b"-+=: ".contains(byte));
@@ -70,7 +81,7 @@ fn is_ruler(row: &Row) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::import::input::tests::read;
+    use crate::import::input::tests::{read, read_with_notes};
 
     #[test]
     fn tables_as_people_save_them_give_the_same_records() {
@@ -85,6 +96,13 @@ mod tests {
         }
         assert_eq!(read("id, name\n1, Ada\n", "--key id --value name"), Ok(vec!["1=Ada".to_owned()]));
         assert_eq!(read("a\t\"1\n", "--no-header --no-quotes"), Ok(vec!["a=\"1".to_owned()]));
+    }
+
+    #[test]
+    fn a_last_row_that_looks_like_a_total_is_named_in_a_note() {
+        let notes = |table| read_with_notes(table, "").expect(table).1.join("\n");
+        assert!(notes("key,value\na,1\nb,2\n\nTotal,3\n,\n").contains("line 5, looks like a total"));
+        assert!(!notes("key,value\ntotal,1\nb,2\n").contains("total"));
     }
 
     #[test]
