@@ -204,7 +204,6 @@ fn whatever_gets_lost_an_epoch_has_one_topology_and_every_proposal_an_answer() {
     assert!(600 < made, "only {made} changes were made");
 }
 
-#[cfg(feature = "planted")]
 #[test]
 fn the_check_finds_a_keeper_that_forgets_its_promise() {
     use crate::planted::{Planted, plant};
