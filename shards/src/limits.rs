@@ -93,8 +93,8 @@ pub const PART_INTERVAL: Duration = Duration::from_millis(250);
 pub const DESCRIPTORS_BESIDE_CONNECTIONS: u64 = 512;
 /// The same for each shard, if that is more in all. A node of 64 shards has 1,051.
 pub const DESCRIPTORS_OF_SHARD: u64 = 18;
-/// The threads of a shard, its further ones without io_uring, and those that the node starts after its preflight check. A
-/// node of 64 shards has 667, or 1,116 without io_uring.
+/// The threads of a shard, its further ones without io_uring, and those that the node starts after its preflight check.
+/// They include one for each timer, which needs it while its step hangs.
 pub const THREADS_OF_SHARD: usize = 10;
 pub const READER_THREADS_OF_SHARD: usize = 7;
 pub const THREADS_BESIDE_SHARDS: usize = 20;
