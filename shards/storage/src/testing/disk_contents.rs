@@ -177,7 +177,7 @@ impl DiskContents {
         self.names.iter().map(|(path, file)| (path, self.bytes(*file)))
     }
 
-    /// Durably replaces the bytes of a file, also for those who have it open.
+    /// Durably replaces the bytes of a file. Open handles see the new bytes.
     pub fn set_bytes(&mut self, file: FileId, bytes: Vec<u8>) {
         self.files[file.0] = FileBytes::durable(bytes);
     }

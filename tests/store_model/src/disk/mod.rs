@@ -1,5 +1,8 @@
 //! A disk in memory on which every operation can fail, and whose power can be cut. Its files are encrypted by the code
 //! that encrypts those of a node.
+//!
+//! It does not use `rondo_storage::testing::DiskContents`, because it models other faults: a failed sync changes what is
+//! read at once, a power cut can reorder the changes of one directory, and files have hard links and rotten pages.
 
 mod content;
 mod device;
