@@ -1,6 +1,6 @@
 //! Starts the servers of a benchmark, waits until they are ready, and stops them on drop.
 
-mod memory_group;
+mod control_group;
 
 use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpStream};
@@ -18,7 +18,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::ports::free_address;
-pub use memory_group::MemoryGroup;
+pub use control_group::ControlGroup;
 
 /// How long a server may take to answer for the first time.
 const READY_WITHIN: Duration = Duration::from_secs(60);
@@ -160,7 +160,7 @@ pub struct Cluster {
     /// The nodes, in order. Declared first, so that they stop before their data is deleted.
     pub nodes: Vec<Server>,
     /// The control group of each node, if their memory is limited.
-    groups: Vec<MemoryGroup>,
+    groups: Vec<ControlGroup>,
     options: ClusterOptions,
     program: PathBuf,
     /// The command that starts each node.
@@ -207,7 +207,7 @@ impl Cluster {
         // Assign cores explicitly; by default every node would use the first ones.
         let core = index % thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let log = self.log_of(index).open()?;
-        let group = self.options.memory_mib.map(MemoryGroup::create).transpose()?;
+        let group = self.options.memory_mib.map(ControlGroup::with_memory).transpose()?;
         let mut command =
             group.as_ref().map_or_else(|| Command::new(&self.program), |group| group.command(&self.program));
         self.groups.extend(group);

@@ -13,7 +13,7 @@ use crate::bench::harness::Harness;
 use crate::bench::harness::load_generator::{LoadGenerator, Target};
 use crate::bench::harness::waiting::wait_for;
 use crate::ports::free_address;
-use crate::servers::{MemoryGroup, QUOTED_LOG_LINES, Server, spawn};
+use crate::servers::{ControlGroup, QUOTED_LOG_LINES, Server, spawn};
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 
@@ -21,7 +21,7 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 pub(super) struct Kvrocks {
     process: Server,
     log: Log,
-    _group: MemoryGroup,
+    _group: ControlGroup,
     pub(super) directory: TempDir,
 }
 
@@ -29,7 +29,7 @@ impl Kvrocks {
     /// Starts Kvrocks with a quarter of the memory as block cache. `settings` are further configuration lines.
     pub(super) fn start(program: &Path, memory_mib: u64, settings: &str) -> Result<Kvrocks, String> {
         let failed = |error| format!("cannot create the files of Kvrocks: {error}");
-        let (directory, group) = (TempDir::new().map_err(failed)?, MemoryGroup::create(memory_mib)?);
+        let (directory, group) = (TempDir::new().map_err(failed)?, ControlGroup::with_memory(memory_mib)?);
         let [file, data, log] = ["settings", "data", "log"].map(|name| directory.path().join(name));
         let address = free_address()?;
         let (host, port, data, cache) = (address.ip(), address.port(), data.display(), memory_mib / 4);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use crate::ports::free_address;
-use crate::servers::{MemoryGroup, Server, spawn, wait_within};
+use crate::servers::{ControlGroup, Server, spawn, wait_within};
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// The default is 5 % of the free disk.
@@ -18,7 +18,7 @@ const OPLOG_MIB: u64 = 990;
 /// The field order is the drop order: the processes, their cgroups, their files.
 pub(super) struct ReplicaSet {
     pub(super) members: Vec<Server>,
-    groups: Vec<MemoryGroup>,
+    groups: Vec<ControlGroup>,
     directory: TempDir,
 }
 
@@ -31,7 +31,7 @@ impl ReplicaSet {
         for index in 0..3 {
             let (address, data) = (free_address()?, set.directory.path().join(index.to_string()));
             fs::create_dir(&data).map_err(|error| format!("{}: {error}", data.display()))?;
-            set.groups.push(MemoryGroup::create(memory_mib)?);
+            set.groups.push(ControlGroup::with_memory(memory_mib)?);
             let mut command = set.groups[index].command(mongod);
             command.args(["--replSet=bench", "--nounixsocket", "--dbpath"]).arg(data).stdout(Stdio::null());
             command.args([format!("--bind_ip={}", address.ip()), format!("--port={}", address.port())]);
