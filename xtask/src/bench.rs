@@ -11,6 +11,7 @@ mod harness;
 mod idle;
 mod kills;
 mod memory;
+mod overload;
 mod registers;
 mod report;
 mod rest;
@@ -37,7 +38,7 @@ pub struct BenchOptions {
     /// Run each case for a tenth of the time: enough for a smoke test, too short to quote.
     #[arg(long)]
     quick: bool,
-    /// The duration of a usual case, in seconds. Sizes follow it. `big`, `slo` and `size` have options of their own.
+    /// The duration of a usual case, in seconds. Sizes follow it. `big`, `slo`, `size` and `overload` have options of their own.
     #[arg(long, default_value_t = CASE_SECONDS, value_parser = clap::value_parser!(u64).range(1..), conflicts_with = "quick")]
     seconds: u64,
     #[command(flatten)]
@@ -60,6 +61,8 @@ pub struct BenchOptions {
     slo: slo::SloOptions,
     #[command(flatten)]
     size: size::SizeOptions,
+    #[command(flatten)]
+    overload: overload::OverloadOptions,
 }
 
 /// The parts that can be measured separately.
@@ -88,6 +91,9 @@ enum Part {
     /// Whether repair, hints, moves and jobs end on virtual nodes of 10 million keys, and what they read and send. Needs
     /// 17 GB of disk and 20 minutes.
     Size,
+    /// Goodput, latency and recovery of nodes with a CPU quota, at up to five times their capacity, for each kind of
+    /// client. Needs root and six minutes.
+    Overload,
 }
 
 /// Builds the optimised binaries, runs every case, prints the report.
@@ -114,6 +120,7 @@ fn measure(options: &BenchOptions, harness: &Harness, report: &mut Report) -> Re
         Some(Part::Big) => big::measure(harness, &options.resources, &options.big, report),
         Some(Part::Slo) => slo::measure(harness, &options.resources, &options.slo, report),
         Some(Part::Size) => size::measure(harness, &options.resources, &options.size, report),
+        Some(Part::Overload) => overload::measure(harness, &options.overload, report),
         None => beside::measure(harness, report),
     }
 }

@@ -153,6 +153,8 @@ pub struct ClusterOptions {
     pub memory_mib: Option<u64>,
     pub peer_route: Option<PeerRoute>,
     pub client_route: Option<PeerRoute>,
+    /// Gives each node a Redis port of its own, whatever the settings say.
+    pub has_redis_ports: bool,
 }
 
 /// A rondo cluster on loopback.
@@ -168,8 +170,10 @@ pub struct Cluster {
     admins: Vec<SocketAddr>,
     /// The peer address of the first node.
     seed: SocketAddr,
-    /// The HTTP address of the first node.
-    pub http: SocketAddr,
+    /// The HTTP address of each node.
+    pub http_ports: Vec<SocketAddr>,
+    /// The Redis address of each node, with [`ClusterOptions::has_redis_ports`].
+    pub redis_ports: Vec<SocketAddr>,
     /// The parent of the data directories: `nI` is the directory of node I.
     pub directory: TempDir,
 }
@@ -179,11 +183,11 @@ impl Cluster {
     pub fn start(program: &Path, count: usize, options: ClusterOptions) -> Result<Cluster, String> {
         let directory = TempDir::with_prefix("rondo-bench-").map_err(|error| error.to_string())?;
         let peers = (0..count).map(|_| free_address()).collect::<Result<Vec<_>, _>>()?;
-        let http = free_address()?;
         let seed = peers[0];
-        let (nodes, groups, commands, admins) = Default::default();
+        let (nodes, groups, commands, admins, http_ports, redis_ports) = Default::default();
         let program = program.to_owned();
-        let mut cluster = Cluster { nodes, groups, options, program, commands, admins, seed, http, directory };
+        let mut cluster =
+            Cluster { nodes, groups, options, program, commands, admins, seed, http_ports, redis_ports, directory };
         cluster.write_settings()?;
         for peer in &peers {
             cluster.add(*peer, &peers)?;
@@ -215,11 +219,13 @@ impl Cluster {
         let advertised = advertised.map_err(|error| format!("no route to {peer}: {error}"))?;
         let for_clients = self.options.client_route.as_ref().map(|route| route(client)).transpose();
         let for_clients = for_clients.map_err(|error| format!("no route to {client}: {error}"))?;
-        let http = if index == 0 { self.http } else { free_address()? };
+        let http = free_address()?;
+        let redis = self.options.has_redis_ports.then(free_address).transpose()?;
         command
             .args(serve_arguments(index, &self.data_of(index), [client, peer, admin, http], join))
             .args(advertised.map(|address| format!("--peer-advertise={address}")))
             .args(for_clients.map(|address| format!("--advertise={address}")))
+            .args(redis.map(|address| format!("--redis-listen={address}")))
             .arg(format!("--config={}", self.settings_file().display()))
             .stdout(Stdio::null())
             .stderr(log);
@@ -229,6 +235,8 @@ impl Cluster {
         self.nodes.push(spawn(&mut command, client)?);
         self.commands.push(command);
         self.admins.push(admin);
+        self.http_ports.push(http);
+        self.redis_ports.extend(redis);
         Ok(())
     }
 
@@ -273,6 +281,8 @@ impl Cluster {
         self.nodes.drain(index..).for_each(|mut node| node.kill());
         self.commands.truncate(index);
         self.admins.truncate(index);
+        self.http_ports.truncate(index);
+        self.redis_ports.truncate(index);
     }
 
     /// Starts a node that has ended. Does not wait until it is ready.

@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::harness::table::{Column, Row, line, markdown, table};
+use super::overload::row::{self as overload, OverloadRow};
 use super::slo::row::{self, PhaseRow};
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -76,6 +77,8 @@ pub struct Report {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     phases: Vec<PhaseRow>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    overloads: Vec<OverloadRow>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     rows: Vec<Row>,
     amounts: Vec<Amount>,
     notes: Vec<String>,
@@ -100,6 +103,12 @@ impl Report {
     pub fn add_phase(&mut self, phase: PhaseRow) {
         eprint!("{}", row::markdown(std::slice::from_ref(&phase)));
         self.phases.push(phase);
+    }
+
+    /// Adds a workload of `--only overload`, and shows it at once.
+    pub fn add_overload(&mut self, row: OverloadRow) {
+        eprint!("{}", overload::markdown(std::slice::from_ref(&row)));
+        self.overloads.push(row);
     }
 
     /// Adds a measurement other than CPU per operation, with its budget in the same unit.
@@ -128,7 +137,11 @@ impl Report {
 
     /// Formats the report as Markdown.
     pub fn table(&self) -> String {
-        let mut text = self.figures() + &self.comparisons() + &row::markdown(&self.phases) + &markdown(&self.rows);
+        let mut text = self.figures() + &self.comparisons() + &row::markdown(&self.phases);
+        if !self.overloads.is_empty() {
+            text += &format!("{}\n", overload::markdown(&self.overloads));
+        }
+        text += &markdown(&self.rows);
         if !self.amounts.is_empty() {
             text += &format!("\n{}", self.amounts());
         }

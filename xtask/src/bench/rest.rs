@@ -24,7 +24,7 @@ pub fn measure(harness: &Harness, report: &mut Report) -> Result<(), String> {
         let case = (&*format!("{kind}, binary protocol"), kind, 1);
         measure_case(harness, &generator, report, case, &arguments)?;
         say(&format!("{kind}, REST"));
-        let (server, before) = (cluster.http, cpu_seconds(cluster.nodes[0].pid())?);
+        let (server, before) = (cluster.http_ports[0], cpu_seconds(cluster.nodes[0].pid())?);
         let done = converse_on_all(harness.seconds(), move |client, ends| converse(server, method, client, ends))?;
         let spent = cpu_seconds(cluster.nodes[0].pid())? - before;
         report.add(Figure::of_server(&format!("{kind}, REST"), 1, spent, done));

@@ -49,6 +49,7 @@ pub struct SiteOptions<'a> {
     pub value_bytes: usize,
     /// Whether the values are JSON records, which compress.
     pub is_json: bool,
+    pub has_redis_ports: bool,
 }
 
 impl SiteOptions<'_> {
@@ -63,6 +64,7 @@ impl SiteOptions<'_> {
             keys,
             value_bytes: VALUE_BYTES,
             is_json: false,
+            has_redis_ports: false,
         }
     }
 }
@@ -91,10 +93,11 @@ pub struct Site<'a> {
 impl<'a> Site<'a> {
     /// Starts the nodes, and waits until they are in sync.
     pub fn start(harness: &'a Harness, limit: Duration, options: SiteOptions<'_>) -> Result<Site<'a>, String> {
-        let SiteOptions { program, nodes, settings, memory_mib, link, keys, value_bytes, is_json } = options;
+        let SiteOptions { program, nodes, settings, memory_mib, link, keys, value_bytes, is_json, has_redis_ports } =
+            options;
         let settings = format!("redis-listen = \"\"\n{settings}");
         let peer_route = link.map(|link| Box::new(move |peer| link.lead_to(peer)) as PeerRoute);
-        let options = ClusterOptions { settings, memory_mib, peer_route, client_route: None };
+        let options = ClusterOptions { settings, memory_mib, peer_route, client_route: None, has_redis_ports };
         let cluster = Cluster::start(program.unwrap_or(&harness.programs.rondo), nodes, options)?;
         let site = Site {
             cluster,

@@ -181,6 +181,13 @@ impl Background {
         self.0.wait_with_output().map_err(|error| error.to_string())
     }
 
+    /// Waits for the end of a load generator, and returns what it has measured.
+    pub fn finish(self) -> Result<Value, String> {
+        let output = self.0.wait_with_output().map_err(|error| error.to_string())?;
+        check_interrupt()?;
+        parse(&output)
+    }
+
     /// Interrupts a load generator, and returns what it has measured.
     pub fn interrupt(self) -> Result<Value, String> {
         parse(&self.end()?)
