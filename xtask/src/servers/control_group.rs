@@ -11,6 +11,8 @@ use rondo_test_common::launcher::wait_until;
 const ROOT: &str = "/sys/fs/cgroup";
 /// The period of a CPU quota. It is short, because a process that has used its quota stalls for the rest of it.
 const PERIOD_MICROS: u64 = 10_000;
+/// The kernel's smallest quota. Below 10 % of a core it needs a longer period.
+const QUOTA_MICROS_MIN: u64 = 1_000;
 /// The kernel's threads of a killed process may stay in the cgroup for a moment.
 const EMPTY_WITHIN: Duration = Duration::from_secs(3);
 
@@ -64,14 +66,15 @@ impl ControlGroup {
         Ok(ControlGroup { path, is_v1, home: None })
     }
 
-    /// Limits a cgroup of [`ControlGroup::with_priority`] to `percent` of one core. The kernel's minimum is 10.
+    /// Limits a cgroup of [`ControlGroup::with_priority`] to `percent` of one core.
     pub fn limit_cpu(&self, percent: u64) -> Result<(), String> {
-        let quota = PERIOD_MICROS * percent / 100;
+        let quota = QUOTA_MICROS_MIN.max(PERIOD_MICROS * percent / 100);
+        let period = quota * 100 / percent;
         if self.is_v1 {
-            self.set("cpu.cfs_period_us", PERIOD_MICROS)?;
+            self.set("cpu.cfs_period_us", period)?;
             self.set("cpu.cfs_quota_us", quota)
         } else {
-            self.set("cpu.max", format_args!("{quota} {PERIOD_MICROS}"))
+            self.set("cpu.max", format_args!("{quota} {period}"))
         }
     }
 

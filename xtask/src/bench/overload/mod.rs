@@ -53,8 +53,8 @@ pub struct OverloadOptions {
     /// The workloads to run, each on a new cluster [default: all]
     #[arg(long, value_name = "WORKLOAD,…", value_delimiter = ',', requires = "only")]
     workloads: Vec<Workload>,
-    /// The CPU quota of each node, in percent of a core.
-    #[arg(long, value_name = "PERCENT", default_value_t = 10, value_parser = value_parser!(u64).range(10..=100), requires = "only")]
+    /// The CPU quota of each node, in percent of a core. Lower it if the generator is a limit.
+    #[arg(long, value_name = "PERCENT", default_value_t = 10, value_parser = value_parser!(u64).range(1..=100), requires = "only")]
     cpu_percent: u64,
     /// The duration of the closed loop, and of the load at 0.8, 2 and 5 times the capacity.
     #[arg(long, value_name = "SECONDS", default_value_t = 5, value_parser = value_parser!(u16).range(2..), conflicts_with = "quick", requires = "only")]
