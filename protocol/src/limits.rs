@@ -128,6 +128,11 @@ pub const REGISTER_LEAD_BYTES_MAX: usize = 16 * 1024;
 /// The initial cap on a coordinator's random backoff after a Paxos conflict. If the failed attempt took longer than
 /// this, the attempt's duration is the cap instead. The cap doubles on each of the next four retries.
 pub const REGISTER_PAUSE: Duration = Duration::from_millis(4);
+/// The time after its expiry from which a register is sealed. It is five times the allowed difference of two clocks.
+pub const REGISTER_SEALED_AFTER: Duration = CLOCK_LEAD_MAX.saturating_mul(5);
+/// A sealed register refuses the ballots up to this time after its expiry. A coordinator that finds the value alive has
+/// a ballot less than [`CLOCK_SKEW_MAX`] after the expiry. A new ballot is later, also that of a clock that is behind.
+pub const REGISTER_SEAL_BALLOT_AFTER: Duration = CLOCK_LEAD_MAX.saturating_mul(2);
 /// The bytes of register values that the votes of a shard may write each second while its disk is full. The log's
 /// reserve then lasts for eight checkpoints. Further votes get `Busy`.
 pub const FULL_DISK_COPY_BYTES_A_SECOND: u32 = 2 * 1024 * 1024;

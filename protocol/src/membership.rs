@@ -6,6 +6,7 @@
 use core::num::NonZeroU16;
 use std::sync::Arc;
 
+use crate::causality::Ballot;
 use crate::node::{NodeId, PeerShard, ShardIndex};
 use crate::ring::{KeyRef, ObjectKey, ReplicaGroup, VNode};
 use crate::shard_state::reach::Reach;
@@ -17,19 +18,31 @@ pub(crate) struct Membership {
     shards: NonZeroU16,
     view: Arc<ClusterView>,
     reach: Reach,
+    /// The earliest epoch since which, as far as this shard has seen, all keys have had their current replicas.
+    placed_since: u64,
 }
 
 impl Membership {
     pub(crate) fn new(shard: ShardIndex, shards: NonZeroU16, view: Arc<ClusterView>) -> Membership {
         let mut reach = Reach::default();
         reach.split = view.ring.bits().split();
-        Membership { shard, shards, view, reach }
+        Membership { shard, shards, placed_since: view.epoch, view, reach }
     }
 
     /// Adopts `view`, and returns the previous one.
     pub(crate) fn adopt(&mut self, view: Arc<ClusterView>) -> Arc<ClusterView> {
         self.reach.split = view.ring.bits().split();
+        if self.view.epoch + 1 != view.epoch || !has_same_replicas(&self.view, &view) {
+            self.placed_since = view.epoch;
+        }
         core::mem::replace(&mut self.view, view)
+    }
+
+    /// True if only the current replicas of a register can hold a record that is later than `ballot`. A sweep proves
+    /// that the former replicas have handed theirs over.
+    pub(crate) fn has_no_former_replica_after(&self, ballot: Ballot) -> bool {
+        self.view.site.ballot_epoch(self.placed_since) <= ballot.epoch
+            || self.placed_since < self.view.sweeps.latest.epoch
     }
 
     /// Records the state of the link to `peer`, whose node has `shards` shards. Returns false if the report is stale.
@@ -123,4 +136,14 @@ pub(crate) fn own_vnodes(
     shards: NonZeroU16,
 ) -> impl Iterator<Item = VNode> + use<> {
     view.ring.bits().vnodes_of(own, shards)
+}
+
+fn has_same_replicas(before: &ClusterView, view: &ClusterView) -> bool {
+    before.next.is_none()
+        && view.next.is_none()
+        && before.ring.nodes() == view.ring.nodes()
+        && before.ring.owners() == view.ring.owners()
+        && before.keyspaces == view.keyspaces
+        && before.written_off == view.written_off
+        && before.site.term == view.site.term
 }

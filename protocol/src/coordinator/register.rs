@@ -3,6 +3,7 @@
 //! ```text
 //! get:     reading ──a majority holds the same──► replied
 //!             │──they differ──► accepting the newest, as it is ──► replied      (if refused: a no-op change, see below)
+//!             │──it has expired long ago──► confirming ──all have sealed it──► replied      (otherwise: queued)
 //!             ╰──it has expired──► queued, to delete it
 //! change:  queued ───► preparing ──a majority promises and returns its record────► accepting ──a majority has it──► replied
 //!             │  ▲ ╲──this node made the last change───────────────────────────────────►  │
@@ -19,7 +20,7 @@
 //! - It replies when a majority has accepted. If a higher ballot prevents that, it pauses and tries again.
 //!
 //! A get (`reading`) needs no ballot if a majority holds the same unexpired record. If a replica's promise defeats its
-//! write-back, the get queues as a no-op change.
+//! write-back, the get queues as a no-op change. An expired record needs no ballot if all replicas have sealed it (`sealed`).
 //!
 //! Plain quorum reads and writes are not enough. Two coordinators could read the same value, and both replace it. A
 //! read could return a minority's record, which the next read misses. Plain Paxos with retries is not enough either:
@@ -46,6 +47,7 @@ pub(crate) mod operation;
 mod reading;
 mod requests;
 mod rounds;
+mod sealed;
 
 use core::time::Duration;
 
@@ -145,6 +147,7 @@ fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFl
         is_spreading: false,
         outbid: None,
         silent: ReplicaSet::NONE,
+        sealed: ReplicaSet::NONE,
         pauses: 0,
         bid_at: now,
         refusal: Refusal::NotEnoughReplicas,
@@ -194,6 +197,9 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     register.fail(refusal, |request| request.deadline <= now, cx);
     if register.requests.is_empty() {
         return give_up(ticket, refusal, operations, cx);
+    }
+    if matches!(register.stage, RegisterStage::Confirming { .. }) {
+        return sealed::fall_back(ticket, operations, cx);
     }
     let is_waiting = matches!(register.stage, RegisterStage::Waiting);
     let is_attempt_over = is_waiting || register.plan.deadline <= now;

@@ -14,6 +14,7 @@
 
 pub(crate) mod acceptor;
 mod full_disk;
+pub(crate) mod seal;
 pub(crate) mod table;
 pub mod vote;
 pub(crate) mod voting;

@@ -19,6 +19,12 @@ pub enum Vote {
     Promised(Ballot),
     /// The replica cannot answer, for example because it lacks data.
     Refused(Refusal),
+    /// Like `Held`, for a record that has expired so long ago that the replica accepts no renewal of it. Links before
+    /// version 9 carry it as `Held`.
+    Sealed(Ballot),
 }
 
-kinds!(Vote: Nothing = 1, Held(ballot) = 2, Record(record) = 3, Taken = 4, Promised(ballot) = 5, Refused(refusal) = 6);
+kinds!(
+    Vote: Nothing = 1, Held(ballot) = 2, Record(record) = 3, Taken = 4, Promised(ballot) = 5, Refused(refusal) = 6,
+    Sealed(ballot) = 7
+);

@@ -1,7 +1,7 @@
 //! The state machine of one Paxos request at an acceptor: decides the vote, and sends it once it is durable.
 
 use super::vote::Vote;
-use super::{RegisterRecord, full_disk};
+use super::{RegisterRecord, full_disk, seal};
 use crate::causality::Ballot;
 use crate::event::LoadResult;
 use crate::object::EncodedObject;
@@ -90,7 +90,7 @@ impl Voting {
         }
         let Some((held, known_lsn)) = held(current.as_deref()) else { return self.refuse(Refusal::Unreadable, cx) };
         let record = held.as_ref().and_then(RegisterRecord::of).unwrap_or_default();
-        let (vote, news) = self.ask.decide(&record, held);
+        let (vote, news) = self.ask.decide(&record, held, seal::is_sealed(&record, cx));
         self.vote = vote;
         let mut lsn = known_lsn;
         if let Some(object) = news {
@@ -133,10 +133,16 @@ fn held(current: Option<&LoadResult>) -> Option<(Option<EncodedObject>, Lsn)> {
 impl Ask {
     /// Applies the rules of a Paxos acceptor to this request. Returns the vote and, if the register's record changes,
     /// the new object to store. `record` is the stored record, and `held` its encoded form.
-    fn decide(&self, record: &RegisterRecord, held: Option<EncodedObject>) -> (Vote, Option<EncodedObject>) {
+    fn decide(
+        &self,
+        record: &RegisterRecord,
+        held: Option<EncodedObject>,
+        is_sealed: bool,
+    ) -> (Vote, Option<EncodedObject>) {
         let told = |held: Option<EncodedObject>| held.map_or(Vote::Nothing, Vote::Record);
         match self {
             Ask::Read { is_whole: true } => (told(held), None),
+            Ask::Read { is_whole: false } if is_sealed => (Vote::Sealed(record.accepted), None),
             Ask::Read { is_whole: false } => (Vote::Held(record.accepted), None),
             Ask::Prepare { ballot, .. } if *ballot < record.promised => (Vote::Promised(record.promised), None),
             Ask::Prepare { ballot, .. } => {
@@ -148,7 +154,12 @@ impl Ask {
                 None => (Vote::Refused(Refusal::BadRequest), None),
                 // The replica already has this record, from a duplicate request or from repair.
                 Some(offered) if offered.accepted == record.accepted => (Vote::Taken, None),
-                Some(offered) if record.promised <= offered.accepted => (Vote::Taken, Some(given.clone())),
+                Some(offered) if record.promised <= offered.accepted => {
+                    match seal::promise_against(record, offered.accepted) {
+                        Some(promise) if is_sealed => (Vote::Promised(promise), None),
+                        Some(_) | None => (Vote::Taken, Some(given.clone())),
+                    }
+                }
                 Some(_) => (Vote::Promised(record.promised), None),
             },
         }

@@ -13,6 +13,7 @@ use super::{
 use crate::deadline::{Deadline, RemoteClock};
 use crate::encoding::{Field, Reader, read_body};
 use crate::limits;
+use crate::register::vote::Vote;
 
 const _: () = assert!(
     limits::OBJECT_BYTES_MAX
@@ -105,6 +106,10 @@ pub fn encode_envelope(
         let mut request = request.clone();
         request.options_mut().deadline = told(request.options().deadline);
         append_message(&PeerMessage::Forward { ticket: *ticket, request }, out);
+    } else if version < PeerVersion::Nine
+        && let PeerMessage::RegVote { ticket, vote: Vote::Sealed(ballot) } = *message
+    {
+        append_message(&PeerMessage::RegVote { ticket, vote: Vote::Held(ballot) }, out);
     } else {
         append_message(message, out);
     }

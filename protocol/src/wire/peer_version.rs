@@ -8,7 +8,8 @@ numbered! {
     PeerVersion: u8 {
         /// The version of release 0.6.0.
         Eight = 8,
-        /// Adds the bounds that reveal a rollback, the leases on presence, and the conflicts of writes.
+        /// Adds the bounds that reveal a rollback, the leases on presence, the conflicts of writes, and the seals of
+        /// expired registers.
         Nine = 9,
     }
 }

@@ -1,6 +1,8 @@
 //! A replica votes only if it can keep its promise, and reports only what is durable.
 
 use rondo_protocol::event::{DiskState, LoadResult};
+use rondo_protocol::limits::REGISTER_SEALED_AFTER;
+use rondo_protocol::register::RegisterRecord;
 use rondo_protocol::register::vote::Vote;
 use rondo_protocol::ring::{Token, TokenRange};
 use rondo_protocol::ticket::{Lsn, Ticket};
@@ -11,8 +13,9 @@ use rondo_protocol::wire::peer::PeerMessage;
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::{Effect, Event};
 
-use super::{EPOCH, Node, ballot, key, record, registers};
+use super::{EPOCH, NOW, Node, ballot, key, record, registers};
 use crate::repair::world::version;
+use crate::support::topologies::NAMES;
 
 const TICKET: Ticket = Ticket { index: 1, generation: 1 };
 
@@ -135,4 +138,24 @@ fn a_promise_keeps_the_record_and_holds_against_a_copy() {
         terms: Default::default(),
     });
     assert_eq!(node.ask(read(false)), [Vote::Held(ballot(3))]);
+}
+
+#[test]
+fn a_sealed_record_is_not_renewed_under_an_old_ballot_even_after_the_clock_is_set_back() {
+    let mut node = Node::new(&registers(0b111));
+    let expired = RegisterRecord { expires_at: Some(NOW.wall), ..record(5, "old") };
+    node.shard.held = LoadResult::Object { object: expired.encode(), lsn: Lsn(0) };
+    assert_eq!(node.ask(read(false)), [Vote::Held(ballot(5))]);
+    node.pass(REGISTER_SEALED_AFTER);
+    assert_eq!(node.ask(read(false)), [Vote::Sealed(ballot(5))]);
+    assert!(matches!(node.ask(accept(6))[..], [Vote::Promised(promise)] if ballot(6) < promise));
+
+    let (right, renewal) = (node.shard.now.wall, node.message(1, EPOCH, accept(6)));
+    (2..NAMES.len()).for_each(|peer| node.handle(node.message(peer, EPOCH, PeerMessage::Missed)));
+    node.shard.now.wall = NOW.wall;
+    node.handle(renewal);
+    assert!(matches!(core::mem::take(&mut node.outputs.votes)[..], [Vote::Promised(_)]));
+
+    node.shard.now.wall = right;
+    assert_eq!(node.ask(accept(right.0)), [Vote::Taken]);
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use rondo_protocol::Effect;
 use rondo_protocol::causality::{Ballot, Hlc};
 use rondo_protocol::event::LoadResult;
-use rondo_protocol::limits::{REGISTER_CLIENTS_MAX, REGISTER_LEADS_MAX, REGISTER_TRY_MAX};
+use rondo_protocol::limits::{REGISTER_CLIENTS_MAX, REGISTER_LEADS_MAX, REGISTER_SEALED_AFTER, REGISTER_TRY_MAX};
 use rondo_protocol::register::vote::Vote;
 use rondo_protocol::register::{Held, RegisterRecord};
 use rondo_protocol::ring::ObjectKey;
@@ -299,7 +299,7 @@ fn a_get_writes_back_a_record_that_a_majority_of_the_next_ring_lacks() {
 
 #[test]
 fn a_get_reports_an_expiry_only_after_a_majority_has_agreed_on_it() {
-    let expired = RegisterRecord { expires_at: Some(Hlc::from_millis(5)), ..record(5, "old") };
+    let expired = RegisterRecord { expires_at: Some(NOW.wall), ..record(5, "old") };
     let mut node = Node::new(&registers(0b111));
     node.hold(&expired);
     node.get();
@@ -307,6 +307,54 @@ fn a_get_reports_an_expiry_only_after_a_majority_has_agreed_on_it() {
     assert_eq!(node.outputs.replies, []);
     assert_eq!(node.agree(&report(&expired)).value, None);
     assert!(matches!(node.outputs.replies[..], [DataReply::NotFound { .. }]), "{:?}", node.outputs.replies);
+}
+
+fn long_expired() -> RegisterRecord {
+    RegisterRecord { expires_at: Some(NOW.wall.minus(REGISTER_SEALED_AFTER * 2)), ..record(5, "old") }
+}
+
+/// A node whose get has read a record that expired long ago from a majority.
+fn confirming(mut node: Node) -> Node {
+    node.hold(&long_expired());
+    node.get();
+    node.vote(&[1], &Vote::Sealed(ballot(5)));
+    node
+}
+
+#[test]
+fn a_get_reports_an_expiry_without_a_ballot_once_all_replicas_have_sealed_the_record() {
+    let mut node = confirming(Node::new(&registers(0b111)));
+    assert_eq!(node.outputs.replies, []);
+    node.vote(&[2], &Vote::Sealed(ballot(5)));
+    let [DataReply::NotFound { object: Some(object), .. }] = &node.outputs.replies[..] else {
+        panic!("{:?}", node.outputs.replies);
+    };
+    assert_eq!(RegisterRecord::of(object).map(|record| record.written), Some(Ballot::default()));
+    assert!(matches!(node.outputs.requests[..], [PeerMessage::RegRead { .. }, PeerMessage::RegRead { .. }]));
+}
+
+#[test]
+fn an_old_expiry_takes_a_ballot_if_the_last_replica_has_a_renewal_or_no_seal_or_no_answer() {
+    let votes = [Vote::Held(ballot(6)), Vote::Sealed(ballot(6)), Vote::Held(ballot(5)), Vote::Refused(Refusal::Busy)];
+    for vote in votes.iter().map(Some).chain([None]) {
+        let mut node = confirming(Node::new(&registers(0b111)));
+        match vote {
+            Some(vote) => node.vote(&[2], vote),
+            None => node.pass(PAUSE),
+        }
+        assert_eq!((node.round().0, node.outputs.replies.len()), (Round::Prepare, 0), "{vote:?}");
+        assert_eq!(node.agree(&report(&long_expired())).value, None);
+        assert!(matches!(node.outputs.replies[..], [DataReply::NotFound { .. }]), "{:?}", node.outputs.replies);
+    }
+}
+
+#[test]
+fn an_old_expiry_takes_a_ballot_while_a_former_replica_may_have_a_renewal() {
+    for (before, round) in [(0b0111, Round::Read), (0b1011, Round::Prepare)] {
+        let mut node = Node::new(&registers(before));
+        node.adopt(&Topology { epoch: EPOCH + 1, ..registers(0b0111) });
+        assert_eq!(confirming(node).round().0, round);
+    }
 }
 
 #[test]

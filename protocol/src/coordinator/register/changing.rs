@@ -6,11 +6,12 @@ use super::requests::{EditsMade, Effect, Failure};
 use super::rounds::{accept, ask};
 use super::{attempt_time, get_mut, replan, take};
 use crate::causality::{Ballot, ClockError};
-use crate::limits::REGISTER_CLIENTS_MAX;
+use crate::limits::{CLOCK_LEAD_MAX, REGISTER_CLIENTS_MAX};
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::register::OlderOutcomes;
 use crate::register::edit::EditId;
 use crate::register::record::RegisterRecord;
+use crate::register::seal;
 use crate::register::voting::Ask;
 use crate::ring::ObjectKey;
 use crate::shard_state::context::Context;
@@ -92,6 +93,8 @@ pub(super) fn bid(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<'_
         return give_up(ticket, Refusal::ClockSkew, operations, cx);
     }
     let lead = cx.state.registers.take_lead(&key).filter(|(record, _)| record.accepted.epoch == epoch);
+    // A replica whose clock is ahead may have sealed the record, and would refuse the successor of its ballot.
+    let lead = lead.filter(|(record, _)| !seal::is_sealed_at(record, cx.now.wall.plus(CLOCK_LEAD_MAX)));
     // If the other disks are full too, a refused promise has a known outcome, and a refused record has not.
     if let Some((record, older)) = lead
         && !cx.state.durability.is_full()

@@ -38,6 +38,8 @@ pub(crate) struct Register {
     /// The replicas that had not answered yet when the read hedged, that is, asked further replicas because it was
     /// slow.
     pub(super) silent: ReplicaSet,
+    /// The replicas that have reported their record as sealed in this round.
+    pub(super) sealed: ReplicaSet,
     pub(super) pauses: u32,
     /// When the current ballot was chosen, or the operation began if it has none.
     pub(super) bid_at: Instant,
@@ -60,6 +62,11 @@ pub(super) enum RegisterStage {
         newest: Ballot,
         holders: ReplicaSet,
         record: Option<RegisterRecord>,
+    },
+    /// A read has found `record` expired long ago, and asks the replicas `awaited` whether they have sealed it too.
+    Confirming {
+        record: RegisterRecord,
+        awaited: ReplicaSet,
     },
     Preparing {
         ballot: Ballot,

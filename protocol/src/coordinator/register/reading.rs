@@ -5,7 +5,7 @@ use super::ending::succeed;
 use super::operation::{Register, RegisterStage};
 use super::requests::RegisterRequest;
 use super::rounds::{accept, ask};
-use super::{has_majority, take};
+use super::{has_majority, sealed, take};
 use crate::causality::Ballot;
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::register::record::RegisterRecord;
@@ -71,7 +71,11 @@ pub(super) fn conclude_read(
     }
     if record.expires_at.is_some() {
         let is_over = record.has_expired(cx.now.wall);
-        if is_over || cx.state.clock_skew.is_ours_off(cx.now) {
+        let is_clock_off = cx.state.clock_skew.is_ours_off(cx.now);
+        if is_over && !is_clock_off && agreeing.is_reached() && sealed::may_confirm(&register, &record, cx) {
+            return sealed::confirm(register, (record, holders), operations, cx);
+        }
+        if is_over || is_clock_off {
             // Clocks differ between nodes, so a client may see a value as expired only after the replicas have agreed
             // on that. Queue the get for a Paxos round.
             register.stage = RegisterStage::Waiting;

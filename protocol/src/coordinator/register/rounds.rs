@@ -5,8 +5,9 @@ use super::ending::{agreed, give_up, give_way};
 use super::operation::{Register, RegisterStage};
 use super::reading::{conclude_read, read_again};
 use super::requests::RegisterRequest;
-use super::{back_off, get_mut, pause, woken};
+use super::{back_off, get_mut, pause, sealed, woken};
 use crate::causality::Ballot;
+use crate::coordinator::late_replicas::stuck_at;
 use crate::limits::{REGISTER_TRY_MAX, REQUEST_STUCK_AFTER};
 use crate::node::NodeId;
 use crate::operations::in_flight::{InFlight, Operation};
@@ -47,10 +48,13 @@ pub(super) fn ask(
     quorum.replicas().without(asked).places().for_each(|place| quorum.record_failure(place));
     register.plan.quorum = quorum;
     register.has_passing_refusal = false;
+    register.sealed = ReplicaSet::NONE;
     register.is_spreading = matches!(register.stage, RegisterStage::Accepting { .. });
     let mut wake = register.wake();
     if matches!(register.stage, RegisterStage::Reading { is_first: true, .. }) {
         wake = wake.min(cx.now.instant + cx.state.late.hedging.delay());
+    } else if matches!(register.stage, RegisterStage::Confirming { .. }) {
+        wake = wake.min(stuck_at(cx.now.instant, wake));
     }
     let ticket = operations.insert(Operation::Register(register), Some(wake));
     let Some(register) = get_mut(ticket, operations) else { return };
@@ -116,6 +120,9 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
     if matches!(register.stage, RegisterStage::Waiting) {
         return;
     }
+    if matches!(register.stage, RegisterStage::Confirming { .. }) {
+        return sealed::advance(ticket, operations, cx);
+    }
     if quorum.is_reached() {
         debug_assert!(
             register.plan.epoch == cx.members.epoch(),
@@ -134,7 +141,7 @@ pub(super) fn advance(ticket: Ticket, operations: &mut InFlight, cx: &mut Contex
             return;
         }
         return match core::mem::replace(&mut register.stage, RegisterStage::Waiting) {
-            RegisterStage::Waiting => {}
+            RegisterStage::Waiting | RegisterStage::Confirming { .. } => {}
             RegisterStage::Reading { newest, holders, record, .. } => {
                 conclude_read(ticket, newest, holders, record, operations, cx)
             }
@@ -208,6 +215,10 @@ impl Register {
 
     fn count(&mut self, place: usize, vote: Vote) {
         let quorum = &mut self.plan.quorum;
+        if let RegisterStage::Confirming { record, .. } = &self.stage {
+            let is_confirmed = vote == Vote::Sealed(record.accepted);
+            return if is_confirmed { quorum.record_answer(place) } else { quorum.record_failure(place) };
+        }
         let (ballot, told) = match vote {
             Vote::Refused(refusal) => {
                 let is_passing = matches!(refusal, Refusal::EpochTooOld | Refusal::Busy);
@@ -224,6 +235,10 @@ impl Register {
             Vote::Taken => return quorum.record_answer(place),
             Vote::Nothing => (Ballot::default(), None),
             Vote::Held(ballot) => (ballot, None),
+            Vote::Sealed(ballot) => {
+                self.sealed.set(place);
+                (ballot, None)
+            }
             Vote::Record(object) => {
                 let record = RegisterRecord::of(&object).unwrap_or_default();
                 (record.accepted, Some(record))
@@ -250,7 +265,7 @@ impl Register {
                     *record = told;
                 }
             }
-            RegisterStage::Waiting | RegisterStage::Accepting { .. } => {}
+            RegisterStage::Waiting | RegisterStage::Confirming { .. } | RegisterStage::Accepting { .. } => {}
         }
     }
 }
