@@ -53,5 +53,7 @@ pub mod wire;
 pub use effect::{Effect, Effects};
 pub use event::{ClientRequest, Event};
 pub(crate) use rondo_wire::encoding;
-pub use rondo_wire::{causality, deadline, lateness, node, now, object, planted, slab, text, ticket, trouble};
+pub use rondo_wire::{
+    causality, deadline, lateness, node, now, object, planted, remedy_budget, slab, text, ticket, trouble,
+};
 pub use shard_core::ShardCore;

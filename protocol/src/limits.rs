@@ -102,6 +102,9 @@ pub const KEY_COPIED_AFTER: Duration = Duration::from_millis(20);
 /// The time after which a request stops waiting for one replica while another one is in time: a get is hedged without
 /// the budget, and a write that has had no effect is passed on. It is far above the latency of a healthy disk.
 pub const REQUEST_STUCK_AFTER: Duration = Duration::from_millis(100);
+/// A replica is far quicker than a stuck request if the request has waited this many times as long as that replica takes.
+/// Equally loaded replicas differ by less.
+pub const STUCK_LATENCY_TIMES: u32 = 4;
 /// How long a stopping shard waits for its peers to confirm that they forward no more writes to it. Hung peers and those
 /// of earlier versions never confirm.
 pub const STOP_NOTICE_WITHIN: Duration = Duration::from_millis(500);

@@ -15,6 +15,7 @@ use bytes::BytesMut;
 
 use crate::coordinator::flow::state::Flow;
 use crate::coordinator::late_replicas::LateReplicas;
+use crate::coordinator::remedies::Remedies;
 use crate::coordinator::sharing::Sharing;
 use crate::coordinator::{flow, forward, key_inspection, key_list, register, write_back};
 use crate::effect::Effects;
@@ -82,6 +83,7 @@ impl ShardCore {
             clock_skew: ClockSkew::default(),
             durability: Durability::new(boot.recovered),
             late: LateReplicas::default(),
+            remedies: Remedies::default(),
             flow: Flow::default(),
             arena: BytesMut::new(),
             loading: BTreeMap::new(),

@@ -85,6 +85,8 @@ pub struct Stats {
     pub writes_held: u64,
     /// Copies that were not sent, because their replica was left behind.
     pub copies_withheld: u64,
+    /// Times that a slow write has sent no further copies, because their budget was used up.
+    pub copies_deferred: u64,
     /// Gauge: copies of writes that peers have not answered yet.
     pub copies_unanswered: u64,
     /// Messages from an older epoch that were refused.
@@ -202,7 +204,7 @@ counters! {
 counters! {
     /// Counters of the writes that this shard applies and replicates.
     WriteCounters: lww_discarded, siblings_warned, writers_queued, writes_repeated, writes_held, copies_withheld,
-        copies_missed
+        copies_deferred, copies_missed
 }
 
 counters! {

@@ -17,6 +17,7 @@ mod quorums;
 mod register_changes;
 mod register_safety;
 mod register_votes;
+mod remedies;
 mod repair;
 mod ring_growth;
 mod scenarios;

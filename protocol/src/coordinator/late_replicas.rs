@@ -8,10 +8,12 @@ use core::time::Duration;
 use crate::lateness::{Awaited, HedgePolicy, Lateness};
 use crate::limits::{
     LATENESS_RECOUNT_INTERVAL, OWN_DISK_AVOIDED_MAX, PEER_WAIT_MAX, REQUEST_STUCK_AFTER, STOPPING_PEER_AVOIDED_FOR,
+    STUCK_LATENCY_TIMES,
 };
 use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
+use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 
 /// How late a replica is, in steps that double. The replica with the least rank is asked first. The steps are coarse,
@@ -37,6 +39,17 @@ struct Peer {
     recounted_at: Instant,
     /// Until when the peer counts as stopping.
     stopping_until: Instant,
+    reads: ReadTimer,
+}
+
+/// Measures the latency of a peer's reads, one read at a time. [`Lateness`] cannot tell it: an overloaded peer is not
+/// overdue while it has no request, or just after a recount.
+#[derive(Debug, Default)]
+struct ReadTimer {
+    /// The read that is being timed, and when it was sent.
+    timed: Option<(Ticket, Instant)>,
+    latency: Duration,
+    measured_at: Instant,
 }
 
 impl Default for LateReplicas {
@@ -59,20 +72,25 @@ impl LateReplicas {
             | PeerMessage::RegAccept { .. } => Awaited::Write,
             _ => return,
         };
-        self.peer_mut(to, now).lateness.on_request(kind, now);
+        let peer = self.peer_mut(to, now);
+        peer.lateness.on_request(kind, now);
+        if let PeerMessage::Fetch { ticket, .. } | PeerMessage::RegRead { ticket, .. } = message {
+            peer.reads.timed.get_or_insert((*ticket, now));
+        }
     }
 
     /// Records a message from a peer, if it answers a request that [`LateReplicas::on_sent`] has recorded.
     #[inline]
     pub(crate) fn on_received(&mut self, from: PeerShard, message: &PeerMessage, now: Instant) {
-        let kind = match message {
-            PeerMessage::Fetched { .. } => Awaited::Get,
-            PeerMessage::Forwarded { .. } | PeerMessage::RegVote { .. } => Awaited::Write,
+        let (kind, ticket) = match message {
+            PeerMessage::Fetched { ticket, .. } => (Awaited::Get, *ticket),
+            PeerMessage::Forwarded { ticket, .. } | PeerMessage::RegVote { ticket, .. } => (Awaited::Write, *ticket),
             _ => return,
         };
         let Ok(index) = self.find(from) else { return };
         let peer = &mut self.peers[index];
         peer.lateness.on_answer(kind);
+        peer.reads.on_answer(ticket, now);
         // A link drops messages when its buffer is full. Each lost one would stay in the count for ever.
         if LATENESS_RECOUNT_INTERVAL <= now - peer.recounted_at {
             peer.recounted_at = now;
@@ -136,10 +154,21 @@ impl LateReplicas {
         }
     }
 
+    /// How long a recent read of `peer` has taken, or has waited so far. Zero if there was none.
+    pub(crate) fn read_latency(&self, peer: PeerShard, now: Instant) -> Duration {
+        self.find(peer).map_or(Duration::ZERO, |index| self.peers[index].reads.latency(now))
+    }
+
     #[inline]
     fn peer_mut(&mut self, shard: PeerShard, now: Instant) -> &mut Peer {
         let index = self.find(shard).unwrap_or_else(|index| {
-            let peer = Peer { shard, lateness: Lateness::default(), recounted_at: now, stopping_until: Instant(0) };
+            let peer = Peer {
+                shard,
+                lateness: Lateness::default(),
+                recounted_at: now,
+                stopping_until: Instant(0),
+                reads: ReadTimer::default(),
+            };
             self.peers.insert(index, peer);
             index
         });
@@ -149,6 +178,27 @@ impl LateReplicas {
     #[inline]
     fn find(&self, peer: PeerShard) -> Result<usize, usize> {
         self.peers.binary_search_by_key(&peer, |known| known.shard)
+    }
+}
+
+impl ReadTimer {
+    /// Records any answer of the peer. The timed read may be lost, so the answers of others end a long wait for it.
+    #[inline]
+    fn on_answer(&mut self, ticket: Ticket, now: Instant) {
+        let has_ended =
+            |(timed, sent): &mut (Ticket, Instant)| *timed == ticket || *sent + LATENESS_RECOUNT_INTERVAL <= now;
+        if let Some((_, sent)) = self.timed.take_if(has_ended) {
+            self.latency = now - sent;
+            self.measured_at = now;
+        }
+    }
+
+    fn latency(&self, now: Instant) -> Duration {
+        let measured = if now < self.measured_at + LATENESS_RECOUNT_INTERVAL { self.latency } else { Duration::ZERO };
+        match self.timed {
+            Some((_, sent)) if now <= sent + PEER_WAIT_MAX => measured.max(now - sent),
+            Some(_) | None => measured,
+        }
     }
 }
 
@@ -164,7 +214,7 @@ impl LateRank {
     /// True if a replica of this rank is far less late than a request that has waited for `waited`. In an overloaded
     /// cluster none is, so requests that go elsewhere for this reason add no load there.
     pub(crate) fn is_far_below(self, waited: Duration) -> bool {
-        self < LateRank::of(waited / 4)
+        self < LateRank::of(waited / STUCK_LATENCY_TIMES)
     }
 
     #[inline]

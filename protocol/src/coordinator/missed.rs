@@ -3,7 +3,8 @@
 //! A replica may never receive a write. It may also refuse the write, because it is in another topology epoch, abstains
 //! from Paxos votes, or has no space. Only the coordinator knows this. So a write operation continues after its reply,
 //! until every replica has answered or the deadline passes. Then each replica that lacks the write is told from which
-//! node to fetch it. A replica that [flow control](super::flow) has left behind gets one notice for many writes.
+//! node to fetch it. A replica gets one notice for many writes if [flow control](super::flow) has left it
+//! behind, or if the notices exceed their [budget](super::remedies).
 
 use super::plan::Plan;
 use crate::node::{NodeId, PeerShard};
@@ -75,6 +76,7 @@ impl Outstanding {
 /// Queues a message to each replica that has missed a write. The message names a node from which the replica can fetch
 /// the write. `plan` must be from the current topology epoch.
 pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
+    cx.state.remedies.notices.earn();
     let quorum = &plan.quorum;
     if quorum.replicas().places().all(|place| quorum.has_answered(place)) {
         return;
@@ -89,8 +91,22 @@ pub(crate) fn notify(plan: &Plan, key: &ObjectKey, cx: &mut Context<'_>) {
     cx.state.write_counters.copies_missed += missed.len() as u64;
     let Some(holder) = holder else { return };
     for (behind, peer) in missed.into_iter().filter(|(behind, _)| *behind != holder) {
-        if !peer.is_some_and(|peer| cx.state.flow.windows.owe_notice(peer, cx.now.instant)) {
-            cx.state.read_repairs.report_stale(Finding::There { key: key.clone(), behind, holder });
+        let (state, now) = (&mut *cx.state, cx.now.instant);
+        match peer {
+            Some(peer) if state.flow.windows.is_left_behind(peer, now) || !state.remedies.notices.spend() => {
+                state.flow.windows.owe_notice(peer, now);
+            }
+            Some(_) | None => state.read_repairs.report_stale(Finding::There { key: key.clone(), behind, holder }),
         }
+    }
+}
+
+/// Has the replica at index `place` of the preference list pull what it lacks, together with other keys.
+pub(crate) fn notify_later(plan: &Plan, place: usize, cx: &mut Context<'_>) {
+    cx.state.read_repairs.count_dropped();
+    if let Some(peer) = cx.peer_at(plan, place) {
+        cx.state.flow.windows.owe_notice(peer, cx.now.instant);
+    } else if plan.me.map(usize::from) == Some(place) {
+        cx.report_missed(plan.group);
     }
 }

@@ -18,6 +18,7 @@ pub(crate) mod plan;
 pub(crate) mod put;
 pub(crate) mod quorum;
 pub(crate) mod register;
+pub(crate) mod remedies;
 pub(crate) mod requester;
 pub(crate) mod sharing;
 pub(crate) mod stand_ins;

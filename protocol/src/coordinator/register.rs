@@ -51,7 +51,6 @@ mod sealed;
 
 use core::time::Duration;
 
-use super::flow::obstacle::is_any_silent;
 use super::plan::{Access, Plan};
 use super::quorum::Quorum;
 use super::requester::Requester;
@@ -227,10 +226,9 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
 }
 
 /// True if the first round of a read needs no budget to ask all replicas. Those that it has not asked count as failed.
-fn is_read_stuck(register: &Register, cx: &mut Context<'_>) -> bool {
+fn is_read_stuck(register: &Register, cx: &Context<'_>) -> bool {
     let plan = &register.plan;
-    is_any_silent(plan, register.silent, cx)
-        || cx.least_late(plan, plan.quorum.failed()).is_some_and(|next| cx.is_get_stuck(plan, register.bid_at, next))
+    cx.least_late(plan, plan.quorum.failed()).is_some_and(|next| cx.is_get_stuck(plan, register.bid_at, next))
 }
 
 /// Begins a new attempt after a view change. Promises and acceptances of the old epoch do not count.

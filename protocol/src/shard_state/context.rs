@@ -17,6 +17,7 @@ use crate::coordinator::counted_cover::CountedCover;
 use crate::coordinator::flow::state::Flow;
 use crate::coordinator::late_replicas::{LateRank, LateReplicas, stuck_at};
 use crate::coordinator::plan::Plan;
+use crate::coordinator::remedies::Remedies;
 use crate::coordinator::requester::Requester;
 use crate::coordinator::sharing::Sharing;
 use crate::coordinator::write_back::operation::WriteBackStep;
@@ -25,7 +26,7 @@ use crate::event::LoadResult;
 use crate::hot_keys::HotKeys;
 use crate::key_list::messages::KeyAnswer;
 use crate::leases::state::Leases;
-use crate::limits::{BUSY_RETRY_AFTER, HEDGE_DELAY_MIN};
+use crate::limits::{BUSY_RETRY_AFTER, HEDGE_DELAY_MIN, STUCK_LATENCY_TIMES};
 use crate::membership::Membership;
 use crate::node::PeerShard;
 use crate::now::{Instant, Now};
@@ -57,6 +58,7 @@ pub(crate) struct CoreState {
     pub(crate) clock_skew: ClockSkew,
     pub(crate) durability: Durability,
     pub(crate) late: LateReplicas,
+    pub(crate) remedies: Remedies,
     pub(crate) flow: Flow,
     /// Buffer from which new objects are allocated.
     pub(crate) arena: BytesMut,
@@ -157,8 +159,11 @@ impl Context<'_> {
     /// True if a get that began at `begun` is stuck at one replica while the one at `next` is not. It then needs no
     /// budget to hedge: the hedges of other gets may keep that empty, and a hung disk does not make its node silent.
     pub(crate) fn is_get_stuck(&self, plan: &Plan, begun: Instant, next: usize) -> bool {
-        stuck_at(begun, plan.deadline) <= self.now.instant
-            && self.rank_at(plan, next).is_far_below(self.now.instant - begun)
+        let (now, waited) = (self.now.instant, self.now.instant - begun);
+        let is_quick = |peer| self.state.late.read_latency(peer, now) * STUCK_LATENCY_TIMES <= waited;
+        stuck_at(begun, plan.deadline) <= now
+            && self.rank_at(plan, next).is_far_below(waited)
+            && self.peer_at(plan, next).is_none_or(is_quick)
     }
 
     /// When a get that the budget has denied its hedge tries again: after twice the time, because the useful hedges of

@@ -10,31 +10,29 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use crate::limits::{
-    HEDGE_DELAY_MAX, HEDGE_DELAY_MIN, HEDGE_SAMPLES, READ_HEDGES_SAVED_MAX, READS_PER_HEDGE, UNANSWERED_GROUPS_MAX,
-    WRITE_OVERDUE_AFTER,
+    HEDGE_DELAY_MAX, HEDGE_DELAY_MIN, HEDGE_SAMPLES, READ_HEDGES_SAVED_MAX, UNANSWERED_GROUPS_MAX, WRITE_OVERDUE_AFTER,
 };
 use crate::now::Instant;
+use crate::remedy_budget::RemedyBudget;
 
 /// The resolution of the latency histogram and of the times of unanswered requests.
 const STEP: Duration = Duration::from_micros(250);
 /// The buckets reach up to the latency at which the delay has its maximum. The last one takes all slower gets.
 const BUCKETS: usize = (HEDGE_DELAY_MAX.as_micros() / 2 / STEP.as_micros()) as usize;
-const CREDIT_MAX: u32 = READS_PER_HEDGE * READ_HEDGES_SAVED_MAX;
 
 /// The hedge delay and the budget for hedges.
 ///
 /// A coordinator's delay is twice the 90th percentile of recent gets, between [`HEDGE_DELAY_MIN`] and
 /// [`HEDGE_DELAY_MAX`]. A higher percentile would grow to the length of the stalls that hedging is meant to hide.
 ///
-/// If the whole cluster is slow, hedges only add load. So [`READS_PER_HEDGE`] gets earn one hedge. A useful hedge is
+/// If the whole cluster is slow, hedges only add load. So they have a [`RemedyBudget`]. A useful hedge is
 /// refunded, which lets all gets bypass a single slow node.
 #[derive(Clone, Debug)]
 pub struct HedgePolicy {
     /// The delay as a multiple of a coordinator's.
     scale: u32,
     delay: Duration,
-    /// Each get adds 1, and each hedge costs [`READS_PER_HEDGE`].
-    credit: u32,
+    budget: RemedyBudget<READ_HEDGES_SAVED_MAX>,
     /// A histogram of the latencies of recent gets.
     latencies: [u32; BUCKETS],
     /// The gets since the delay was computed.
@@ -53,7 +51,13 @@ impl HedgePolicy {
 
     #[inline]
     fn scaled(scale: u32) -> HedgePolicy {
-        HedgePolicy { scale, delay: HEDGE_DELAY_MAX * scale, credit: CREDIT_MAX, latencies: [0; BUCKETS], samples: 0 }
+        HedgePolicy {
+            scale,
+            delay: HEDGE_DELAY_MAX * scale,
+            budget: RemedyBudget::default(),
+            latencies: [0; BUCKETS],
+            samples: 0,
+        }
     }
 
     /// The time after which a get is hedged.
@@ -66,21 +70,19 @@ impl HedgePolicy {
     /// waited twice as long.
     #[inline]
     pub fn spend(&mut self) -> bool {
-        let left = self.credit.checked_sub(READS_PER_HEDGE);
-        self.credit = left.unwrap_or(self.credit);
-        left.is_some()
+        self.budget.spend()
     }
 
     /// Returns a useful hedge to the budget: the get has completed while a node asked earlier had not answered.
     #[inline]
     pub fn refund(&mut self) {
-        self.credit = (self.credit + READS_PER_HEDGE).min(CREDIT_MAX);
+        self.budget.refund();
     }
 
     /// Records the latency of a get that has completed.
     #[inline]
     pub fn note(&mut self, latency: Duration) {
-        self.credit = (self.credit + 1).min(CREDIT_MAX);
+        self.budget.earn();
         let bucket = latency.min(HEDGE_DELAY_MAX).subsec_nanos() / STEP.subsec_nanos();
         self.latencies[(bucket as usize).min(BUCKETS - 1)] += 1;
         self.samples += 1;
@@ -192,6 +194,7 @@ impl Unanswered {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::READS_PER_HEDGE;
 
     const DELAY: Duration = Duration::from_millis(2);
 

@@ -33,6 +33,7 @@ pub mod now;
 pub mod object;
 pub mod planted;
 pub mod register;
+pub mod remedy_budget;
 pub mod ring;
 pub mod slab;
 pub mod text;

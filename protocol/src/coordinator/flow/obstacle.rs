@@ -29,10 +29,16 @@ pub(super) fn obstacle(plan: &Plan, cx: &mut Context<'_>) -> Option<Obstacle> {
     is_closed.then_some(Obstacle::ClosedWindow)
 }
 
-/// True if a peer in `among` has sent nothing at all for a while. A get that waits for it needs no budget to hedge.
-pub(crate) fn is_any_silent(plan: &Plan, among: ReplicaSet, cx: &mut Context<'_>) -> bool {
-    let now = cx.now.instant;
-    among.places().any(|place| window_at(plan, place, cx).is_some_and(|window| window.is_silent(now)))
+/// True if a peer in `awaited` is silent, and another peer of the preference list is not. If all are silent, the cause
+/// is the load or this node.
+pub(crate) fn is_silent_unlike_others(plan: &Plan, awaited: ReplicaSet, cx: &mut Context<'_>) -> bool {
+    let (now, places) = (cx.now.instant, 0..plan.nodes(cx.members.view()).len());
+    let peers: ReplicaSet = places.filter(|place| cx.peer_at(plan, *place).is_some()).collect();
+    let silent: ReplicaSet = peers
+        .places()
+        .filter(|place| window_at(plan, *place, cx).is_some_and(|window| window.is_silent(now)))
+        .collect();
+    silent != peers && !silent.and(awaited).is_empty()
 }
 
 /// True if the quorum is possible only with the replicas in `silent`, or with fallback nodes that are silent too.

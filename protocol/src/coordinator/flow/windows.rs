@@ -32,12 +32,8 @@ impl Windows {
             PeerMessage::Fetch { .. } => None,
             _ => return,
         };
-        let index = self.find(to).unwrap_or_else(|index| {
-            self.peers.insert(index, (to, Window::default()));
-            index
-        });
         self.lost_check_at.get_or_insert(now + LOST_COPIES_INTERVAL);
-        let window = &mut self.peers[index].1;
+        let window = self.get_or_insert(to);
         window.on_request(now);
         if let Some((ticket, bytes)) = copy {
             window.on_copy(ticket, bytes, now);
@@ -76,13 +72,14 @@ impl Windows {
         self.get_mut(peer).is_some_and(|window| window.withholds(now))
     }
 
-    /// Records that `peer` has missed a copy. Returns true if the peer is left behind. It then gets one notice for all
-    /// copies of the next second, because a notice for each key would add to its load.
-    pub(crate) fn owe_notice(&mut self, peer: PeerShard, now: Instant) -> bool {
-        let Some(window) = self.get_mut(peer).filter(|window| window.is_left_behind(now)) else { return false };
-        window.is_notice_owed = true;
+    pub(crate) fn is_left_behind(&mut self, peer: PeerShard, now: Instant) -> bool {
+        self.get_mut(peer).is_some_and(|window| window.is_left_behind(now))
+    }
+
+    /// Records that `peer` lacks a copy. It gets one notice for all copies of the next second.
+    pub(crate) fn owe_notice(&mut self, peer: PeerShard, now: Instant) {
+        self.get_or_insert(peer).is_notice_owed = true;
         self.notice_at.get_or_insert(now + LINK_NOTICE_AFTER);
-        true
     }
 
     /// When [`Windows::forget_lost`] or [`Windows::take_due_notices`] has work next.
@@ -123,6 +120,15 @@ impl Windows {
     #[inline]
     pub(super) fn get_mut(&mut self, peer: PeerShard) -> Option<&mut Window> {
         self.find(peer).ok().map(|index| &mut self.peers[index].1)
+    }
+
+    #[inline]
+    fn get_or_insert(&mut self, peer: PeerShard) -> &mut Window {
+        let index = self.find(peer).unwrap_or_else(|index| {
+            self.peers.insert(index, (peer, Window::default()));
+            index
+        });
+        &mut self.peers[index].1
     }
 
     #[inline]

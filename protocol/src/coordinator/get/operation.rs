@@ -2,12 +2,12 @@
 
 use super::cover::Covers;
 use super::doubts::{Certainty, Doubts};
-use crate::coordinator::flow::obstacle::is_any_silent;
+use crate::coordinator::missed;
 use crate::coordinator::plan::Plan;
 use crate::coordinator::requester::Requester;
 use crate::coordinator::write_back::operation::{WriteBack, WriteBackStep};
 use crate::event::{LoadResult, OwnCopy};
-use crate::limits::READ_DEADLINES_APART_MAX;
+use crate::limits::{READ_DEADLINES_APART_MAX, REQUEST_STUCK_AFTER};
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::object::EncodedObject;
@@ -187,9 +187,7 @@ impl Get {
         let others = self.plan.quorum.replicas();
         let Some(next) = self.next_to_ask(others, cx) else { return (Progress::Waits, deadline) };
         let awaited = self.plan.quorum.silent(self.asked).without(self.covers.answered);
-        let may_hedge = cx.state.late.hedging.spend()
-            || is_any_silent(&self.plan, awaited, cx)
-            || cx.is_get_stuck(&self.plan, self.begun, next);
+        let may_hedge = cx.state.late.hedging.spend() || cx.is_get_stuck(&self.plan, self.begun, next);
         if !may_hedge {
             cx.state.read_counters.read_hedges_saved += u64::from(self.hedge == Hedge::NotDue);
             self.hedge = Hedge::Denied;
@@ -313,7 +311,11 @@ impl Get {
                 return self.finish_watch_get(cx);
             }
             self.note_covers(ticket, cx);
-            self.notify_stale_replicas(cx);
+            let is_slow = REQUEST_STUCK_AFTER <= latency;
+            if is_slow {
+                cx.state.remedies.read_repairs.earn();
+            }
+            self.notify_stale_replicas(is_slow, cx);
             let reply = self.reply(certainty, cx);
             for requester in &self.joined {
                 cx.answer_after(self.begun, self.own_at, *requester, reply.clone());
@@ -364,13 +366,17 @@ impl Get {
         Progress::Settled
     }
 
-    /// Asks each stale replica to fetch the key from a replica that is up to date.
-    fn notify_stale_replicas(&mut self, cx: &mut Context<'_>) {
+    /// Asks each stale replica to fetch the key from a replica that is up to date. A slow get needs budget for that.
+    fn notify_stale_replicas(&mut self, is_slow: bool, cx: &mut Context<'_>) {
         if self.told.is_empty() || self.plan.policy == ConflictPolicy::Register {
             return; // All answers are equal, or reads by a majority repair the register.
         }
         let (told, merged) = (core::mem::take(&mut self.told), &self.object);
         for (place, held) in told.iter().filter(|(place, held)| held != merged && self.plan.is_replica(*place)) {
+            if is_slow && !cx.state.remedies.read_repairs.spend() {
+                missed::notify_later(&self.plan, *place, cx);
+                continue;
+            }
             let key = self.key.clone();
             if self.plan.me.map(usize::from) == Some(*place) {
                 if let Some(object) = merged.clone() {

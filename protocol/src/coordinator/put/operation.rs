@@ -5,13 +5,14 @@ use bytes::Bytes;
 use super::conflict::Order;
 use super::resend::{Pause, Resend};
 use crate::causality::{Hlc, VersionVector};
+use crate::coordinator::flow::obstacle::is_silent_unlike_others;
 use crate::coordinator::late_replicas::LateRank;
 use crate::coordinator::missed;
 use crate::coordinator::plan::Plan;
 use crate::coordinator::requester::Requester;
 use crate::event::LoadResult;
 use crate::leases;
-use crate::limits::{FALLBACK_AFTER, PEER_WAIT_MAX, REQUEST_STUCK_AFTER};
+use crate::limits::{COPIES_IGNORED_AFTER, FALLBACK_AFTER, PEER_WAIT_MAX, REQUEST_STUCK_AFTER};
 use crate::node::NodeId;
 use crate::now::Instant;
 use crate::object::EncodedObject;
@@ -158,6 +159,7 @@ impl Put {
         if let Some(current) = current {
             *current = LoadResult::Object { object: object.clone(), lsn };
         }
+        cx.state.remedies.copies.earn();
         let begun = cx.now.instant;
         self.stage = PutStage::Storing { object, lsn, begun, own_at: self.plan.me.is_none().then_some(begun) };
         self.replicate(ticket, cx)
@@ -293,6 +295,11 @@ impl Put {
                 Some(Pause::BeforeRound) | None => {}
             }
             if is_storing {
+                if self.has_reserve() && !self.may_replace_slow(cx) {
+                    cx.state.write_counters.copies_deferred += 1;
+                    self.resend_in_epoch(ticket, cx);
+                    return (Progress::Waits, self.next_wake(cx));
+                }
                 self.send_withheld(ticket, cx);
                 self.ask_stand_ins(ticket, self.plan.quorum.outstanding(), cx);
                 self.resend_beside_silent(ticket, cx);
@@ -305,6 +312,17 @@ impl Put {
             PutStage::Storing { .. } | PutStage::Repeating { .. } | PutStage::Replied => self.give_up(cx),
         };
         (progress, self.plan.deadline)
+    }
+
+    /// True if the write may send further copies in place of the nodes that it waits for: one of them is faulty, or
+    /// the [budget](crate::coordinator::remedies) allows it.
+    fn may_replace_slow(&self, cx: &mut Context<'_>) -> bool {
+        let PutStage::Storing { begun, own_at, .. } = self.stage else { return false };
+        let quorum = &self.plan.quorum;
+        let is_disk_stalled = own_at.is_none() && begun + COPIES_IGNORED_AFTER <= cx.now.instant;
+        is_disk_stalled
+            || is_silent_unlike_others(&self.plan, quorum.silent(quorum.replicas().or(quorum.fallbacks())), cx)
+            || cx.state.remedies.copies.spend()
     }
 
     /// Stops waiting for replicas to acknowledge a write that is already in the log. If the requester has no reply yet,

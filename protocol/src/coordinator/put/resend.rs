@@ -124,6 +124,12 @@ impl Put {
         self.send_again(places, ticket, cx);
     }
 
+    /// Sends the write again to the nodes that have answered in another epoch.
+    pub(super) fn resend_in_epoch(&mut self, ticket: Ticket, cx: &mut Context<'_>) {
+        let places = core::mem::take(&mut self.resend.other_epoch);
+        self.send_again(places, ticket, cx);
+    }
+
     /// Sends the write again to `peer`, if it still waits for that shard's answer.
     pub(crate) fn resend_to(&self, peer: PeerShard, ticket: Ticket, cx: &mut Context<'_>) {
         let Some(place) = self.plan.place_asked(peer.node, cx) else { return };

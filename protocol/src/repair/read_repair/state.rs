@@ -65,7 +65,7 @@ impl ReadRepairs {
         self.repaired += 1;
     }
 
-    pub(super) fn count_dropped(&mut self) {
+    pub(crate) fn count_dropped(&mut self) {
         self.dropped += 1;
     }
 
