@@ -10,6 +10,7 @@
 //!
 //! A request is valid only in its epoch: after a view change the answer is `EpochTooOld`. Each request times out after
 //! [`PEER_WAIT_MAX`], by which time the coordinator has given up. Otherwise requests would pile up behind a hung disk.
+//! A read also carries its deadline in this node's monotonic clock, and is dropped then. No wall clock takes part.
 //!
 //! An acknowledgement covers everything that the key holds after the merge. So it waits until the key's last log record
 //! is durable, even if the merge appended nothing.
@@ -18,6 +19,7 @@ pub(crate) mod merge;
 pub(crate) mod peer_request;
 pub(crate) mod serve_fetch;
 
+use crate::deadline::Deadline;
 use crate::event::LoadResult;
 use crate::key_queue;
 use crate::limits::PEER_WAIT_MAX;
@@ -38,20 +40,26 @@ pub(crate) fn fetch(
     question: PeerRequest,
     key: &ObjectKey,
     (digest_only, is_covered): (bool, bool),
+    deadline: Deadline,
     operations: &mut InFlight,
     cx: &mut Context<'_>,
 ) {
     let covered_at = is_covered.then(|| (cx.members.view().ring.vnode(key.token()), cx.state.durability.appended()));
     let group = cx.members.group(key);
     let doubt = group.and_then(|group| cx.state.doubt(group, cx.members, cx.now.instant));
-    let serve = ServeFetch { question, digest_only, found: None, covered_at, doubt };
+    let (now, timeout) = (cx.now.instant, cx.now.instant + PEER_WAIT_MAX);
+    let deadline = deadline.instant(now).filter(|deadline| *deadline < timeout);
+    let serve = ServeFetch { question, digest_only, found: None, covered_at, doubt, has_deadline: deadline.is_some() };
+    if deadline.is_some_and(|deadline| deadline <= now) {
+        return serve.time_out(cx);
+    }
     if !operations.has_room() || question.epoch < cx.members.epoch() {
         return serve.answer(FetchAnswer::Refused(Refusal::Busy), cx);
     }
     if group.is_some_and(|group| cx.state.local_replica().is_recovering(group, key.token())) {
         return serve.answer(FetchAnswer::Refused(Refusal::Unreadable), cx);
     }
-    let ticket = operations.insert(Operation::ServeFetch(serve), Some(cx.now.instant + PEER_WAIT_MAX));
+    let ticket = operations.insert(Operation::ServeFetch(serve), deadline.or(Some(timeout)));
     cx.load(ticket, key);
 }
 

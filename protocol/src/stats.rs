@@ -89,6 +89,8 @@ pub struct Stats {
     pub copies_deferred: u64,
     /// Gauge: copies of writes that peers have not answered yet.
     pub copies_unanswered: u64,
+    /// Reads of peers that were dropped, because their coordinator had stopped waiting.
+    pub reads_abandoned: u64,
     /// Messages from an older epoch that were refused.
     pub epoch_refused: u64,
     /// Messages of peers that named a virtual node that does not exist, or exceeded a limit. Each closes its link.
@@ -210,7 +212,7 @@ counters! {
 counters! {
     /// Counters of the messages and objects that this shard receives as a replica.
     ReplicaCounters: busy, epoch_refused, invalid_messages, clock_refused, replicated_in, cursor_misses, hints_taken,
-        hints_refused
+        hints_refused, reads_abandoned
 }
 
 counters! {

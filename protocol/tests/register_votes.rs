@@ -119,7 +119,12 @@ fn nothing_is_taken_against_a_promise() {
     assert_eq!(replica.sync(), [Vote::Taken]);
     assert_eq!(replica.ask(accept(8)), [Vote::Promised(ballot(9).successor())]);
     assert_eq!(
-        replica.ask(PeerMessage::RegRead { ticket: Ticket::from_u64(9), key: key(), is_whole: true }),
+        replica.ask(PeerMessage::RegRead {
+            ticket: Ticket::from_u64(9),
+            key: key(),
+            is_whole: true,
+            deadline: Default::default()
+        }),
         [Vote::Record(record(9))]
     );
 }

@@ -11,6 +11,7 @@
 
 pub(crate) mod operation;
 
+use crate::deadline::Deadline;
 use crate::effect::{Effect, Holding};
 use crate::limits::KEY_INSPECTION_WITHIN;
 use crate::node::NodeId;
@@ -49,7 +50,16 @@ pub(crate) fn start(origin: Origin, key: &ObjectKey, operations: &mut InFlight, 
             }
             cx.load(ticket, key);
         } else if let Some(to) = cx.members.reach().owner(node, group.vnode) {
-            cx.send_back(to, PeerMessage::Fetch { ticket, key: key.clone(), digest_only: true, cover: None });
+            cx.send_back(
+                to,
+                PeerMessage::Fetch {
+                    ticket,
+                    key: key.clone(),
+                    digest_only: true,
+                    cover: None,
+                    deadline: Deadline::UNSAID,
+                },
+            );
         } else {
             continue;
         }

@@ -235,7 +235,8 @@ impl OperationKind for ServeFetch {
 
     #[inline]
     fn on_timer(&mut self, cx: &mut Context<'_>) -> Progress {
-        self.refuse(Refusal::DiskFailed, cx)
+        self.time_out(cx);
+        Progress::Settled
     }
 
     #[inline]

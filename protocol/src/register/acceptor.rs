@@ -5,15 +5,32 @@
 
 use super::vote::Vote;
 use super::voting::{Ask, Asker, Voting};
+use crate::deadline::Deadline;
 use crate::key_queue;
 use crate::limits::PEER_WAIT_MAX;
 use crate::operations::in_flight::{InFlight, Operation};
-use crate::replica::peer_request::PeerRequest;
+use crate::replica::peer_request::{ABANDONED, PeerRequest};
 use crate::ring::{ObjectKey, ReplicaGroup};
 use crate::shard_state::context::Context;
 use crate::topology::site::SiteRole;
 use crate::view::ConflictPolicy;
 use crate::wire::reply::Refusal;
+
+/// Answers a peer's read, unless the peer has stopped waiting for it.
+pub(crate) fn read(
+    question: PeerRequest,
+    key: ObjectKey,
+    is_whole: bool,
+    deadline: Deadline,
+    operations: &mut InFlight,
+    cx: &mut Context<'_>,
+) {
+    if deadline.instant(cx.now.instant).is_some_and(|deadline| deadline <= cx.now.instant) {
+        cx.state.replica_counters.reads_abandoned += 1;
+        return Asker::Peer(question).reply(Vote::Refused(ABANDONED), cx);
+    }
+    begin(Asker::Peer(question), key, Ask::Read { is_whole }, operations, cx);
+}
 
 pub(crate) fn begin(asker: Asker, key: ObjectKey, ask: Ask, operations: &mut InFlight, cx: &mut Context<'_>) {
     if !matches!(ask, Ask::Read { .. }) {

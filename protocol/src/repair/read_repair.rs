@@ -7,6 +7,7 @@
 pub(crate) mod operation;
 pub(crate) mod state;
 
+use crate::deadline::Deadline;
 use crate::limits::PEER_WAIT_MAX;
 use crate::node::{NodeId, PeerShard};
 use crate::operations::in_flight::{InFlight, Operation};
@@ -66,7 +67,10 @@ fn begin(key: ObjectKey, holder: NodeId, operations: &mut InFlight, cx: &mut Con
     }
     let repair = ReadRepair { key: key.clone(), holder };
     let ticket = operations.insert(Operation::ReadRepair(repair), Some(cx.now.instant + PEER_WAIT_MAX));
-    cx.send_back(source, PeerMessage::Fetch { ticket, key, digest_only: false, cover: None });
+    cx.send_back(
+        source,
+        PeerMessage::Fetch { ticket, key, digest_only: false, cover: None, deadline: Deadline::UNSAID },
+    );
 }
 
 pub(crate) fn fetched(

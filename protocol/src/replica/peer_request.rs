@@ -7,6 +7,10 @@ use crate::ticket::Ticket;
 use crate::wire::peer::PeerMessage;
 use crate::wire::reply::Refusal;
 
+/// The answer to a read whose deadline has passed. The coordinator counts answers to tell how late a replica is, so it
+/// needs one. It may arrive just before the coordinator's own timer, so it is the refusal of that timer.
+pub(crate) const ABANDONED: Refusal = Refusal::NotEnoughReplicas;
+
 /// Identifies a peer's request by its sender, its topology epoch and its `ticket`, the ID of the operation on the
 /// sender.
 #[derive(Clone, Copy, Debug)]

@@ -1,6 +1,6 @@
 //! The state machine of one fetch at a replica: answers with the loaded object once it is durable.
 
-use super::peer_request::PeerRequest;
+use super::peer_request::{ABANDONED, PeerRequest};
 use crate::event::LoadResult;
 use crate::object::EncodedObject;
 use crate::operations::progress::Progress;
@@ -22,6 +22,8 @@ pub(crate) struct ServeFetch {
     pub(super) covered_at: Option<(VNode, Lsn)>,
     /// The doubt from before the load. A later one may miss that a write has arrived in between.
     pub(super) doubt: Option<Doubt>,
+    /// True if the timer is set to the coordinator's deadline.
+    pub(super) has_deadline: bool,
 }
 
 impl ServeFetch {
@@ -55,6 +57,12 @@ impl ServeFetch {
         };
         self.answer(answer, cx);
         Progress::Settled
+    }
+
+    /// Answers a fetch whose time is over.
+    pub(crate) fn time_out(&self, cx: &mut Context<'_>) {
+        cx.state.replica_counters.reads_abandoned += u64::from(self.has_deadline);
+        self.answer(FetchAnswer::Refused(if self.has_deadline { ABANDONED } else { Refusal::DiskFailed }), cx);
     }
 
     pub(crate) fn refuse(&mut self, refusal: Refusal, cx: &mut Context<'_>) -> Progress {

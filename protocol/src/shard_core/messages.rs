@@ -127,9 +127,9 @@ fn deliver(
             standby::receive::begin(BatchSender::Peer(question(ticket)), (group, is_first), objects, operations, cx);
         }
         // The driver answers a fetch whose cursor covers the key unless it is checked, and removes any other cursor.
-        PeerMessage::Fetch { ticket, key, digest_only, cover } => {
+        PeerMessage::Fetch { ticket, key, digest_only, cover, deadline } => {
             let is_covered = cover.is_some_and(|cover| cover.is_checked);
-            replica::fetch(question(ticket), &key, (digest_only, is_covered), operations, cx);
+            replica::fetch(question(ticket), &key, (digest_only, is_covered), deadline, operations, cx);
         }
         PeerMessage::Forward { ticket, request } => {
             coordinator::forwarded_request(question(ticket), *request, operations, cx);
@@ -158,8 +158,8 @@ fn deliver(
             leases::on_lease((peer, epoch), grant, operations, cx);
         }
         PeerMessage::StoppingNoted => cx.state.stop_notice.forget(peer),
-        PeerMessage::RegRead { ticket, key, is_whole } => {
-            acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Read { is_whole }, operations, cx);
+        PeerMessage::RegRead { ticket, key, is_whole, deadline } => {
+            acceptor::read(question(ticket), key, is_whole, deadline, operations, cx);
         }
         PeerMessage::RegPrepare { ticket, key, ballot, adds_nothing } => {
             acceptor::begin(Asker::Peer(question(ticket)), key, Ask::Prepare { ballot, adds_nothing }, operations, cx);

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::causality::{ActorId, Ballot, Hlc};
+use crate::deadline::Deadline;
 use crate::encoding::{DecodeError, Field, Reader, fields, kinds, optional};
 use crate::key_list::messages::{KeyAnswer, KeyAsk};
 use crate::node::NodeId;
@@ -69,6 +70,8 @@ pub enum PeerMessage {
         digest_only: bool,
         /// Lets the replica answer without a device read.
         cover: Option<CoverAsk>,
+        /// When the sender stops waiting, in the local clock. Encoding converts it to the receiver's.
+        deadline: Deadline,
     },
     /// A replica's answer to `Fetch`. The object that it reports is durable on that replica.
     Fetched {
@@ -103,6 +106,8 @@ pub enum PeerMessage {
         key: ObjectKey,
         /// True if the whole record is wanted, false if only its ballot.
         is_whole: bool,
+        /// When the sender stops waiting, in the local clock. Encoding converts it to the receiver's.
+        deadline: Deadline,
     },
     /// Paxos prepare: asks a replica to promise to accept no lower ballot, and to return the register's record.
     RegPrepare {

@@ -79,8 +79,12 @@ pub fn decode_message(version: PeerVersion, header: Header, body: Bytes) -> Resu
     if version < message.since() {
         return Err(DecodeError::UnknownOpcode { found: opcode as u8 });
     }
-    if let PeerMessage::RegPrepare { adds_nothing, .. } = &mut message {
-        *adds_nothing = header.request_id & ADDS_NOTHING != 0;
+    match &mut message {
+        PeerMessage::RegPrepare { adds_nothing, .. } => *adds_nothing = header.request_id & ADDS_NOTHING != 0,
+        PeerMessage::Fetch { deadline, .. } | PeerMessage::RegRead { deadline, .. } => {
+            *deadline = Deadline(header.request_id);
+        }
+        _ => {}
     }
     read_later_fields(version, &mut message, &mut reader)?;
     reader.finish()?;
@@ -88,7 +92,7 @@ pub fn decode_message(version: PeerVersion, header: Header, body: Bytes) -> Resu
 }
 
 /// Appends the frame of a peer message. `stamp` holds the sender's topology epoch and clock readings. The connection's
-/// protocol `version` must support the message. If the message forwards a request, its deadline is converted to
+/// protocol `version` must support the message. The deadline of a read or a forwarded request is converted to
 /// `theirs`, the receiver's clock.
 pub fn encode_envelope(
     version: PeerVersion,
@@ -98,11 +102,15 @@ pub fn encode_envelope(
     out: &mut Vec<u8>,
 ) {
     debug_assert!(message.since() <= version, "{message:?} on a link of {version:?}");
-    let flags = if matches!(message, PeerMessage::RegPrepare { adds_nothing: true, .. }) { ADDS_NOTHING } else { 0 };
-    let frame = begin_frame(out, opcode_of(message), flags);
+    let told = |deadline: Deadline| deadline.instant(stamp.clock).map_or(deadline, |end| theirs.deadline(end));
+    let request_id = match message {
+        PeerMessage::RegPrepare { adds_nothing: true, .. } => ADDS_NOTHING,
+        PeerMessage::Fetch { deadline, .. } | PeerMessage::RegRead { deadline, .. } => told(*deadline).0,
+        _ => 0,
+    };
+    let frame = begin_frame(out, opcode_of(message), request_id);
     stamp.append(out);
     if let PeerMessage::Forward { ticket, request } = message {
-        let told = |deadline: Deadline| deadline.instant(stamp.clock).map_or(deadline, |end| theirs.deadline(end));
         let mut request = request.clone();
         request.options_mut().deadline = told(request.options().deadline);
         append_message(&PeerMessage::Forward { ticket: *ticket, request }, out);
@@ -213,12 +221,12 @@ messages! {
     Replicate { ticket, key, object; terms }
     WriteConflict { ticket, seen }
     Replicated { ticket, outcome }
-    Fetch { ticket, digest_only, key, cover }
+    Fetch { ticket, digest_only, key, cover; deadline }
     Fetched { ticket, answer; doubt }
     Forward { ticket, request }
     Forwarded { ticket, reply }
     Stale { key, holder }
-    RegRead { ticket, is_whole, key }
+    RegRead { ticket, is_whole, key; deadline }
     RegPrepare { ticket, ballot, key; adds_nothing }
     RegAccept { ticket, key, record }
     RegVote { ticket, vote }

@@ -1,7 +1,8 @@
 //! A replica votes only if it can keep its promise, and reports only what is durable.
 
+use rondo_protocol::deadline::Deadline;
 use rondo_protocol::event::{DiskState, LoadResult};
-use rondo_protocol::limits::REGISTER_SEALED_AFTER;
+use rondo_protocol::limits::{REGISTER_SEALED_AFTER, REGISTER_TRY_MAX};
 use rondo_protocol::register::RegisterRecord;
 use rondo_protocol::register::vote::Vote;
 use rondo_protocol::ring::{Token, TokenRange};
@@ -48,7 +49,7 @@ fn accept(round: u64) -> PeerMessage {
 }
 
 fn read(is_whole: bool) -> PeerMessage {
-    PeerMessage::RegRead { ticket: TICKET, key: key(), is_whole }
+    PeerMessage::RegRead { ticket: TICKET, key: key(), is_whole, deadline: Deadline::UNSAID }
 }
 
 #[test]
@@ -158,4 +159,13 @@ fn a_sealed_record_is_not_renewed_under_an_old_ballot_even_after_the_clock_is_se
 
     node.shard.now.wall = right;
     assert_eq!(node.ask(accept(right.0)), [Vote::Taken]);
+}
+
+#[test]
+fn a_read_that_its_coordinator_no_longer_awaits_is_not_loaded() {
+    let mut node = Node::new(&registers(0b111));
+    let read = |deadline| PeerMessage::RegRead { ticket: TICKET, key: key(), is_whole: true, deadline };
+    assert_eq!(node.begin(EPOCH, read(Deadline::at(NOW.instant))), None);
+    assert_eq!(node.outputs.votes, [Vote::Refused(Refusal::NotEnoughReplicas)]);
+    assert!(node.begin(EPOCH, read(Deadline::at(NOW.instant + REGISTER_TRY_MAX))).is_some());
 }

@@ -262,7 +262,13 @@ fn a_damaged_record_costs_its_key_and_no_cursor() {
 }
 
 fn serves(world: &mut World, key: &ObjectKey) -> bool {
-    let fetch = PeerMessage::Fetch { ticket: Ticket::from_u64(1), key: key.clone(), digest_only: true, cover: None };
+    let fetch = PeerMessage::Fetch {
+        ticket: Ticket::from_u64(1),
+        key: key.clone(),
+        digest_only: true,
+        cover: None,
+        deadline: Default::default(),
+    };
     world.say("coordinator", 1, fetch);
     world.pass(Duration::from_millis(1));
     matches!(world.told.pop(), Some(PeerMessage::Fetched { answer: FetchAnswer::Digest(_) | FetchAnswer::Nothing, .. }))

@@ -23,6 +23,7 @@
 //! n2 never got k                    the last forwarded write of k was not sent
 //! n2 finds k behind n3              a read of n2 has found this replica behind
 //! n2 asks fetch|fetch-digest|replicate k [<object> [checked] [without n3]]      n2 asks put k v=1 w=2
+//! n2 asks fetch k left=20           with a deadline in 20 ms
 //! quietly 3 client ...              three times, effects not looked at
 //! expect send n2 replicate k v=1    in any order, but all of them; `expect nothing`; `in 2` behind it: planned in epoch 2
 //! stats late_answers=1
@@ -292,9 +293,12 @@ impl Stage {
                 self.asked += 1;
                 let ticket = Ticket { index: 7, generation: self.asked };
                 let message = match verb {
-                    "fetch" => PeerMessage::Fetch { ticket, key: self.key(key)?, digest_only: false, cover: None },
-                    "fetch-digest" => {
-                        PeerMessage::Fetch { ticket, key: self.key(key)?, digest_only: true, cover: None }
+                    "fetch" | "fetch-digest" => {
+                        let left = rest.iter().find_map(|word| word.strip_prefix("left=")).map(number).transpose()?;
+                        let end = |left| Instant::from_millis(self.now.instant.millis().wrapping_add_signed(left));
+                        let deadline = left.map_or(Deadline::UNSAID, |left| Deadline::at(end(left)));
+                        let digest_only = verb == "fetch-digest";
+                        PeerMessage::Fetch { ticket, key: self.key(key)?, digest_only, cover: None, deadline }
                     }
                     "replicate" => {
                         let object = self.object(key, rest.first().ok_or("which object?")?)?;

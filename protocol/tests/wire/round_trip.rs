@@ -12,6 +12,7 @@ use rondo_protocol::limits::{BATCH_ITEMS_MAX, FRAME_BODY_BYTES_MAX, PEER_BODY_BY
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Instant;
 use rondo_protocol::object::EncodedObject;
+use rondo_protocol::register::vote::Vote;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::ticket::Ticket;
 use rondo_protocol::wire::client_message::batch_bytes;
@@ -158,7 +159,13 @@ fn any_peer_message() -> impl Strategy<Value = PeerMessage> {
             0 => PeerMessage::Replicate { ticket, key, object, terms: Default::default() },
             1 => PeerMessage::Replicated { ticket, outcome: Ok(()) },
             2 => PeerMessage::Replicated { ticket, outcome: Err(refusal) },
-            3 => PeerMessage::Fetch { ticket, key, digest_only: number % 2 == 0, cover: None },
+            3 => PeerMessage::Fetch {
+                ticket,
+                key,
+                digest_only: number % 2 == 0,
+                cover: None,
+                deadline: Deadline::UNSAID,
+            },
             4 => fetched(FetchAnswer::Nothing),
             5 => fetched(FetchAnswer::Digest(number)),
             6 => fetched(FetchAnswer::Object(object)),
@@ -341,5 +348,38 @@ fn what_does_not_fit_is_not_sent_and_leaves_the_buffer_alone() {
         let refused = encode_batch(1, BatchKind::Put, &RequestOptions::default(), &items, &mut out);
         assert!(matches!(refused, Err(EncodeError::TooLong { .. })));
         assert_eq!(out, [1, 2, 3]);
+    }
+}
+
+fn arrived(version: PeerVersion, stamp: Stamp, theirs: &RemoteClock, message: &PeerMessage) -> PeerMessage {
+    let mut out = Vec::new();
+    encode_envelope(version, stamp, theirs, message, &mut out);
+    let frame = frame_of(&out);
+    let Ok(PeerFrame::Message(_, message)) = decode_peer(version, frame.header, frame.body) else { panic!("{out:?}") };
+    message
+}
+
+#[test]
+fn the_deadline_of_a_read_arrives_in_the_clock_of_the_replica_if_that_is_known() {
+    let (at, ticket, key) = (Instant::from_millis, Ticket::from_u64(1), ObjectKey::new(b"k", b"k").expect("good"));
+    let reads = |deadline| {
+        let fetch = PeerMessage::Fetch { ticket, key: key.clone(), digest_only: true, cover: None, deadline };
+        [fetch, PeerMessage::RegRead { ticket, key: key.clone(), is_whole: true, deadline }]
+    };
+    let (stamp, mut known) = (Stamp { clock: at(100), ..Stamp::default() }, RemoteClock::default());
+    known.on_clock(at(9000), at(100));
+    // One millisecond of the second is deducted for the drift.
+    for (theirs, expected) in [(known, Deadline::at(at(9999))), (RemoteClock::default(), Deadline::UNSAID)] {
+        let sent = reads(Deadline::at(at(1100)));
+        assert_eq!(sent.map(|read| arrived(PeerVersion::HIGHEST, stamp, &theirs, &read)), reads(expected));
+    }
+}
+
+#[test]
+fn a_seal_reaches_a_node_of_version_8_as_a_plain_ballot() {
+    let (message, ballot) = (|vote| PeerMessage::RegVote { ticket: Ticket::from_u64(1), vote }, Default::default());
+    for (version, vote) in [(PeerVersion::Eight, Vote::Held(ballot)), (PeerVersion::Nine, Vote::Sealed(ballot))] {
+        let sealed = message(Vote::Sealed(ballot));
+        assert_eq!(arrived(version, Stamp::default(), &RemoteClock::default(), &sealed), message(vote));
     }
 }

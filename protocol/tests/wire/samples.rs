@@ -769,7 +769,8 @@ fn peer_messages_4() -> Vec<(&'static str, &'static str, PeerMessage)> {
 fn peer_messages_5() -> Vec<(&'static str, &'static str, PeerMessage)> {
     let ticket = Ticket { index: 3, generation: 9 };
     let cursor = RepairCursor { life: 0x1111, lineage: 0x2222, upto: Lsn(1000) };
-    let fetch = |cover| PeerMessage::Fetch { ticket, key: key("city"), digest_only: true, cover };
+    let fetch =
+        |cover| PeerMessage::Fetch { ticket, key: key("city"), digest_only: true, cover, deadline: Deadline::UNSAID };
     let fetched = |answer| PeerMessage::Fetched { ticket, answer, doubt: None };
     let one = object(&[(HLC_1, ACTOR_A, Some(b"Aachen"))]);
     vec![
@@ -1007,7 +1008,7 @@ fn peer_messages() -> Vec<(&'static str, &'static str, PeerMessage)> {
         ("forwarded_refused", "FORWARDED: refused", PeerMessage::Forwarded { ticket, reply: refused }),
         ("stale", "STALE default/city, node 2 knows more", PeerMessage::Stale { key: key("city"), holder: NodeId(2) }),
         ("reg_read", "REG_READ default/city, all of it", {
-            PeerMessage::RegRead { ticket, key: key("city"), is_whole: true }
+            PeerMessage::RegRead { ticket, key: key("city"), is_whole: true, deadline: Deadline::UNSAID }
         }),
         ("reg_prepare", "REG_PREPARE default/city", {
             PeerMessage::RegPrepare { ticket, key: key("city"), ballot: ballot(HLC_2), adds_nothing: false }

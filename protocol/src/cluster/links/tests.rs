@@ -345,7 +345,13 @@ fn a_peer_has_as_many_shards_as_we_until_it_says_otherwise() {
     let mut desk = Desk::new(true, 4, 1);
     assert_eq!(desk.wanted(), [desk.changed(0, 4, true)]);
     let key = crate::ring::ObjectKey::new(b"lww", b"k").expect("a short key");
-    let question = PeerMessage::Fetch { ticket: Ticket::from_u64(1), key, digest_only: false, cover: None };
+    let question = PeerMessage::Fetch {
+        ticket: Ticket::from_u64(1),
+        key,
+        digest_only: false,
+        cover: None,
+        deadline: Default::default(),
+    };
     desk.links.send(desk.peer(0), 1, question, desk.now, &mut desk.actions);
     desk.wanted();
     let greeting = desk.greeting(0, 2, 5);

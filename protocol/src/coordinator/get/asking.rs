@@ -24,6 +24,7 @@
 
 use super::operation::{Get, Hedge};
 use crate::coordinator::late_replicas::LateRank;
+use crate::deadline::Deadline;
 use crate::event::OwnCopy;
 use crate::limits::EPOCH_RETRY_AFTER;
 use crate::operations::progress::Progress;
@@ -167,7 +168,8 @@ impl Get {
             return cx.load(ticket, &self.key);
         }
         let cover = if whole { None } else { self.cover_for(place, cx) };
-        let message = PeerMessage::Fetch { ticket, key: self.key.clone(), digest_only: !whole, cover };
+        let deadline = Deadline::at(self.plan.deadline);
+        let message = PeerMessage::Fetch { ticket, key: self.key.clone(), digest_only: !whole, cover, deadline };
         cx.send(&self.plan, place, message);
     }
 

@@ -4,6 +4,7 @@ use super::doubts::Doubts;
 use super::operation::Get;
 use crate::coordinator::plan::Plan;
 use crate::coordinator::requester::Requester;
+use crate::deadline::Deadline;
 use crate::event::LoadResult;
 use crate::node::NodeId;
 use crate::object::EncodedObject;
@@ -44,7 +45,13 @@ impl Search {
         cx.state.read_counters.reads_searched += 1;
         self.awaited = self.plan.reachable(self.doubts.open.without(self.doubts.searched), cx);
         for place in self.awaited.places() {
-            let fetch = PeerMessage::Fetch { ticket, key: self.key.clone(), digest_only: false, cover: None };
+            let fetch = PeerMessage::Fetch {
+                ticket,
+                key: self.key.clone(),
+                digest_only: false,
+                cover: None,
+                deadline: Deadline::UNSAID,
+            };
             if cx.send(&self.plan, place, fetch) {
                 continue;
             }

@@ -1,5 +1,6 @@
 //! The state machine of one key inspection: collects digests and objects, and reports them.
 
+use crate::deadline::Deadline;
 use crate::effect::{Effect, Holding};
 use crate::event::LoadResult;
 use crate::node::NodeId;
@@ -81,7 +82,16 @@ impl KeyInspection {
                 && let Some(to) = cx.members.reach().owner(self.holdings[place].node, vnode)
             {
                 asked.push(digest);
-                cx.send_back(to, PeerMessage::Fetch { ticket, key: self.key.clone(), digest_only: false, cover: None });
+                cx.send_back(
+                    to,
+                    PeerMessage::Fetch {
+                        ticket,
+                        key: self.key.clone(),
+                        digest_only: false,
+                        cover: None,
+                        deadline: Deadline::UNSAID,
+                    },
+                );
                 self.awaited.set(place);
             }
         }

@@ -8,8 +8,10 @@ use super::requests::RegisterRequest;
 use super::{back_off, get_mut, pause, sealed, woken};
 use crate::causality::Ballot;
 use crate::coordinator::late_replicas::stuck_at;
+use crate::deadline::Deadline;
 use crate::limits::{REGISTER_TRY_MAX, REQUEST_STUCK_AFTER};
 use crate::node::NodeId;
+use crate::now::Instant;
 use crate::operations::in_flight::{InFlight, Operation};
 use crate::register::record::RegisterRecord;
 use crate::register::vote::Vote;
@@ -63,7 +65,7 @@ pub(super) fn ask(
         let (key, question) = (register.key.clone(), question(place));
         if register.plan.nodes(cx.members.view())[place] == cx.members.view().me {
             own = Some((key, question));
-        } else if !cx.send(&register.plan, place, message(ticket, key, question)) {
+        } else if !cx.send(&register.plan, place, message(ticket, key, question, register.plan.deadline)) {
             register.plan.quorum.record_failure(place);
         }
     }
@@ -74,9 +76,9 @@ pub(super) fn ask(
     advance(ticket, operations, cx);
 }
 
-fn message(ticket: Ticket, key: ObjectKey, ask: Ask) -> PeerMessage {
+fn message(ticket: Ticket, key: ObjectKey, ask: Ask, deadline: Instant) -> PeerMessage {
     match ask {
-        Ask::Read { is_whole } => PeerMessage::RegRead { ticket, key, is_whole },
+        Ask::Read { is_whole } => PeerMessage::RegRead { ticket, key, is_whole, deadline: Deadline::at(deadline) },
         Ask::Prepare { ballot, adds_nothing } => PeerMessage::RegPrepare { ticket, key, ballot, adds_nothing },
         Ask::Accept(record) => PeerMessage::RegAccept { ticket, key, record },
     }

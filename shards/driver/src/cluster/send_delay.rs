@@ -101,7 +101,13 @@ mod tests {
     fn a_read_waits_for_no_log() {
         let mut delay = waiting();
         delay.note_message(
-            &PeerMessage::Fetch { ticket: Ticket::from_u64(1), key: key(), digest_only: true, cover: None },
+            &PeerMessage::Fetch {
+                ticket: Ticket::from_u64(1),
+                key: key(),
+                digest_only: true,
+                cover: None,
+                deadline: Default::default(),
+            },
             100,
         );
         delay.note_message(&copy(), 200);
