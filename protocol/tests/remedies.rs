@@ -21,7 +21,7 @@ use rondo_protocol::{Effect, Event};
 use crate::support::{self, SmallShard};
 
 const REQUESTS: usize = 1000;
-/// Twice the share that the requests earn, because a useful hedge is refunded, and the saved budget.
+/// Twice the share that the requests earn, and the saved budget.
 const REMEDIES_MAX: usize = REQUESTS / 10 + READ_REPAIRS_MAX;
 
 #[derive(Clone, Copy)]
@@ -146,12 +146,13 @@ fn a_hung_peer_fails_no_get_although_an_overload_has_just_used_up_the_budget() {
 #[test]
 fn a_busy_peer_gets_few_further_copies_and_notices_while_the_other_one_is_slow() {
     let mut world = World::new(ConflictPolicy::Lww, [Peer::Takes(150), Peer::Busy]);
-    world.run(REQUESTS, 2, put);
+    // The slow peer is silent until its first answer, and the writes of that time need no budget.
+    world.run(REQUESTS, 5, put);
     assert_eq!(world.network.succeeded, REQUESTS);
     let further = world.count(|message| matches!(message, PeerMessage::Replicate { .. })) - 2 * REQUESTS;
     let notices = world.count(|message| matches!(message, PeerMessage::Stale { .. }));
     assert!(further <= REMEDIES_MAX && notices <= REMEDIES_MAX, "{further} copies, {notices} notices");
-    assert!(matches!(world.count(|message| *message == PeerMessage::Missed), 1..=4));
+    assert!(matches!(world.count(|message| *message == PeerMessage::Missed), 1..=7));
 }
 
 #[test]

@@ -125,6 +125,7 @@ fn begin(
         begun: cx.now.instant,
         own_at: Some(cx.now.instant),
         hedge: Hedge::NotDue,
+        hedged_at: cx.now.instant,
         silent: ReplicaSet::NONE,
         refusal: Refusal::NotEnoughReplicas,
         other_epoch: ReplicaSet::NONE,

@@ -133,6 +133,14 @@ impl LateReplicas {
         2 * self.bypass_latency < self.own.overdue_by(now, Duration::ZERO) || self.hedging.spend()
     }
 
+    /// Records that a get has ended while a replica from before its hedge had not answered. The hedge is refunded unless it
+    /// took far longer than the get had waited for it: among equally slow replicas, any may win.
+    pub(crate) fn on_hedge_won(&mut self, begun: Instant, hedged_at: Instant, now: Instant) {
+        if now - hedged_at <= (hedged_at - begun) * STUCK_LATENCY_TIMES {
+            self.hedging.refund();
+        }
+    }
+
     pub(crate) fn on_own_disk_bypassed(&mut self, latency: Duration) {
         self.bypass_latency = (3 * self.bypass_latency + latency) / 4;
     }

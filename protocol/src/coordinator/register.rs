@@ -146,6 +146,7 @@ fn begin(purpose: Purpose, key: ObjectKey, mut plan: Plan, operations: &mut InFl
         is_spreading: false,
         outbid: None,
         silent: ReplicaSet::NONE,
+        hedged_at: now,
         sealed: ReplicaSet::NONE,
         pauses: 0,
         bid_at: now,
@@ -205,6 +206,7 @@ pub(crate) fn woken(ticket: Ticket, operations: &mut InFlight, cx: &mut Context<
     let is_slow = matches!(register.stage, RegisterStage::Reading { is_first: true, .. });
     if is_slow {
         register.silent = register.plan.quorum.silent(register.plan.quorum.replicas());
+        register.hedged_at = now;
     }
     let is_stuck = is_slow && is_read_stuck(register, cx);
     let (has_turn, wake, is_turned_away) = (register.has_turn, register.wake(), register.is_turned_away());

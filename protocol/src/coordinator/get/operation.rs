@@ -54,6 +54,7 @@ pub(crate) struct Get {
     /// When the get stopped waiting for the local disk; `None` while it is still waiting.
     pub(super) own_at: Option<Instant>,
     pub(super) hedge: Hedge,
+    pub(super) hedged_at: Instant,
     /// The replicas that had not answered yet when the get hedged, that is, asked further replicas because it was slow.
     pub(super) silent: ReplicaSet,
     /// The refusal reason of the replica that failed most recently.
@@ -195,6 +196,7 @@ impl Get {
         }
         cx.state.read_counters.read_hedges += 1;
         (self.hedge, self.silent) = (Hedge::Sent, awaited);
+        self.hedged_at = now;
         self.withdraw_covers();
         while let Some(place) = self.next_to_ask(others, cx) {
             self.ask(place, self.whole.is_empty(), ticket, cx);
@@ -305,7 +307,7 @@ impl Get {
                 cx.state.late.on_own_disk_bypassed(latency);
             }
             if self.hedge == Hedge::Sent && !self.plan.quorum.silent(self.silent).is_empty() {
-                cx.state.late.hedging.refund();
+                cx.state.late.on_hedge_won(self.begun, self.hedged_at, cx.now.instant);
             }
             if self.requester.is_watcher() {
                 return self.finish_watch_get(cx);

@@ -38,6 +38,7 @@ pub(crate) struct Register {
     /// The replicas that had not answered yet when the read hedged, that is, asked further replicas because it was
     /// slow.
     pub(super) silent: ReplicaSet,
+    pub(super) hedged_at: Instant,
     /// The replicas that have reported their record as sealed in this round.
     pub(super) sealed: ReplicaSet,
     pub(super) pauses: u32,

@@ -61,7 +61,7 @@ pub(super) fn conclude_read(
 ) {
     let Some(mut register) = take(ticket, operations) else { return };
     if !register.plan.quorum.silent(core::mem::replace(&mut register.silent, ReplicaSet::NONE)).is_empty() {
-        cx.state.late.hedging.refund();
+        cx.state.late.on_hedge_won(register.bid_at, register.hedged_at, cx.now.instant);
     }
     let mut agreeing = register.plan.quorum;
     agreeing.recount(holders);
