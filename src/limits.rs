@@ -27,6 +27,38 @@ pub(crate) const SUPERVISOR_INTERVAL: Duration = Duration::from_millis(400);
 pub(crate) const HTTP_BACKLOG: i32 = 1024;
 /// Delay after an HTTP port failed to accept a connection.
 pub(crate) const HTTP_ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
+/// The connections that an HTTP port accepts before it lets its requests run.
+pub(crate) const HTTP_ACCEPTS_AT_ONCE: usize = 8;
+/// A full HTTP port evicts this part of its connections at once, because it must look at all of them to choose.
+pub(crate) const HTTP_EVICTED_PART: usize = 32;
+/// The most recently used idle connections are not evicted, up to this part of a port's limit. Their clients are
+/// probably about to send a request.
+pub(crate) const HTTP_SPARED_PART: usize = 8;
+/// An idle connection is spared for this long at most.
+pub(crate) const HTTP_SPARED_FOR: Duration = Duration::from_secs(1);
+/// The requests that the REST port starts in one turn of its thread. They reach the node in one write, and delay the
+/// requests in progress little.
+pub(crate) const HTTP_TURN_STARTS: usize = 16;
+/// The refusals that the REST port sends in one turn. Up to about three times its capacity, no refusal waits. More would
+/// take the thread's time from the requests that it serves.
+pub(crate) const HTTP_TURN_REFUSALS: usize = 2 * HTTP_TURN_STARTS;
+/// The most refusals that wait for a turn: one for each connection. Further ones are sent at once.
+pub(crate) const HTTP_REFUSALS_QUEUED_MAX: usize = 2 * REST_PENDING.room;
+/// While requests wait, a batch, a TLS handshake and a delayed connection start only once in this many turns.
+pub(crate) const HTTP_TURNS_PER_BULK: u32 = 4;
+/// An overloaded port lets the requests of this many turns wait, so that its thread is never idle.
+pub(crate) const HTTP_TURNS_QUEUED: usize = 2;
+/// The port is overloaded when all requests have waited this long for their start, throughout
+/// [`HTTP_OVERLOAD_WINDOW`]. A thousand clients that each wait for their answer cause less.
+pub(crate) const HTTP_OVERLOAD_WAIT: Duration = Duration::from_millis(100);
+/// It is the usual period of a CPU quota, so that one pause is no overload.
+pub(crate) const HTTP_OVERLOAD_WINDOW: Duration = Duration::from_millis(100);
+/// An overloaded port refuses requests only once its queue has not been empty for this long.
+pub(crate) const HTTP_QUEUE_STANDS_AFTER: Duration = Duration::from_millis(20);
+/// An overload ends after this time without a refusal.
+pub(crate) const HTTP_OVERLOAD_ENDS_AFTER: Duration = Duration::from_secs(1);
+/// After this time an overload must show itself again. That delays less than one request in a hundred.
+pub(crate) const HTTP_OVERLOAD_TESTED_AFTER: Duration = Duration::from_secs(60);
 /// A client that reads none of its response for this long is disconnected.
 pub(crate) const HTTP_ANSWER_TAKEN_WITHIN: Duration = Duration::from_secs(30);
 /// How long a starting node caches the list of users after reading it from its data directory.

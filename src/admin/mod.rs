@@ -85,6 +85,8 @@ pub(crate) use socket::AdminSocket;
 
 const LIMITS: ListenerLimits = ListenerLimits {
     pending_connections: ADMIN_PENDING,
+    // Clients that read no answers must not lock out probes and operators.
+    evicts_busy: true,
     head_within: ADMIN_REQUEST_WITHIN,
     head_bytes_max: ADMIN_HEAD_BYTES_MAX,
     window_bytes: ADMIN_WINDOW_BYTES,
@@ -129,7 +131,15 @@ pub(crate) fn start(
     let router = router(admin, guard);
     let serve = move || {
         let forever = std::future::pending();
-        runtime.block_on(http_server::serve(listeners, router, LIMITS, &certificate, &evicted, forever));
+        runtime.block_on(http_server::serve(
+            listeners,
+            router,
+            LIMITS,
+            &certificate,
+            Arc::default(),
+            &evicted,
+            forever,
+        ));
     };
     std::thread::Builder::new().name("admin".to_owned()).spawn(serve).map(drop)
 }

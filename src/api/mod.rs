@@ -3,7 +3,7 @@
 //! head ──admission──► path, query, headers ──► body, within the memory limit ──► node, via the client ──► answer
 //!
 //! A request is first authenticated by its headers, and then parsed. Its body is read within the memory limit, and the
-//! operation is sent to the node.
+//! operation is sent to the node in its [turn](crate::http_server::Turns). An overloaded port refuses it before all that.
 //!
 //! The port calls the node through the Rust client, in the node's own process, logged in as the request's user. The
 //! same connections, deadlines, rights and limits apply as for any other client, so the shards need no extra work for
@@ -18,6 +18,7 @@ mod follower_memory;
 mod grpc;
 mod incoming;
 mod outgoing;
+mod overloaded;
 mod port;
 mod problem;
 mod rest;
@@ -38,13 +39,14 @@ use axum::response::Response;
 use rondo_shards::Node;
 use tokio::sync::watch;
 
-use crate::http_server::{self, HttpEntrance, ListenerLimits};
+use crate::http_server::{self, HttpEntrance, ListenerLimits, NewWork};
 use crate::limits::{API_STREAMS_MAX, API_WINDOW_BYTES, REST_HEAD_BYTES_MAX, REST_PENDING};
 use crate::supervisor::Lifecycle;
 pub(crate) use clients::Clients;
 use grpc::Services;
 use grpc::head::is_for_grpc;
 use incoming::Incoming;
+use overloaded::OverloadRefusal;
 pub(crate) use port::Patience;
 use port::Rest;
 use problem::Problem;
@@ -82,6 +84,7 @@ pub(crate) fn start(
     let routes = Router::new().fallback(answer).with_state(services);
     let limits = ListenerLimits {
         pending_connections: REST_PENDING,
+        evicts_busy: false,
         head_within: patience.head,
         head_bytes_max: REST_HEAD_BYTES_MAX,
         window_bytes: API_WINDOW_BYTES,
@@ -90,8 +93,8 @@ pub(crate) fn start(
     let (ends, ended) = flume::bounded(0);
     std::thread::Builder::new().name("rest".to_owned()).spawn(move || {
         let _ends = ends;
-        let (certificate, evicted) = (&rest.entrance.certificate, &rest.totals.evicted);
-        runtime.block_on(http_server::serve(listeners, routes, limits, certificate, evicted, rest.stopping()));
+        let (certificate, turns, evicted) = (&rest.entrance.certificate, Arc::clone(&rest.turns), &rest.totals.evicted);
+        runtime.block_on(http_server::serve(listeners, routes, limits, certificate, turns, evicted, rest.stopping()));
     })?;
     Ok(RestPort { is_open, ended })
 }
@@ -108,6 +111,12 @@ impl RestPort {
 /// The router copies this future several times for each request. It is as large as its largest branch, so the branches
 /// that a plain get or put does not take are boxed, here and in the handlers.
 async fn answer(State(Interfaces { rest, grpc }): State<Interfaces>, request: Request) -> Response {
+    if OverloadRefusal::applies_to(&request) && rest.turns.refuses() {
+        rest.totals.count_overload_refusal();
+        let refusal = Box::pin(rest.overload_refusal.answer(request)).await;
+        rest.turns.wait(NewWork::Refusal).await;
+        return refusal;
+    }
     let (mut head, body) = request.into_parts();
     let mut body = Incoming::new(body);
     let (share, refusal) = match rest.budget.admit(&head).await {

@@ -15,9 +15,10 @@ use super::budget::Budget;
 use super::clients::{Clients, principal_of};
 use super::follower_memory::FollowerMemory;
 use super::grpc::head::is_for_grpc;
+use super::overloaded::OverloadRefusal;
 use super::problem::Problem;
 use super::totals::RestTotals;
-use crate::http_server::{Caller, HttpEntrance};
+use crate::http_server::{Caller, HttpEntrance, NewWork, Turns};
 use crate::limits::{REST_BODY_WITHIN, REST_IDLE_MAX, REST_SLOW_AFTER};
 use crate::supervisor::Lifecycle;
 
@@ -46,6 +47,8 @@ pub(super) struct Rest {
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) clients: Clients,
     pub(super) budget: Budget,
+    pub(super) turns: Arc<Turns>,
+    pub(super) overload_refusal: OverloadRefusal,
     pub(super) followers: FollowerMemory,
     pub(super) totals: Arc<RestTotals>,
     pub(super) patience: Patience,
@@ -67,6 +70,8 @@ impl Rest {
             lifecycle,
             clients: Clients::default(),
             budget,
+            turns: Arc::default(),
+            overload_refusal: OverloadRefusal::default(),
             followers: Default::default(),
             totals,
             patience,
@@ -100,8 +105,12 @@ impl Rest {
         answer
     }
 
-    /// Returns the rondo client that is logged in as the request's user. Connects that client to the node if needed.
+    /// Waits for the request's turn, and returns the rondo client that is logged in as its user. Connects that client to
+    /// the node if needed.
+    ///
+    /// The body must have been read: HTTP/2 would buffer it during the wait, outside the memory budget.
     pub(super) async fn client(&self, head: &Parts) -> Result<Client, Problem> {
+        self.turns.wait(NewWork::Request).await;
         self.clients.for_request(head, &self.entrance, &self.lifecycle).await.map_err(|error| match error {
             Some(error) => Problem::of_read(&error),
             None => Problem::bad(

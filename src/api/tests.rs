@@ -13,7 +13,7 @@ use rondo_protocol::access::Rights;
 use rondo_protocol::limits::VALUE_BYTES_MAX;
 use tonic::Code;
 
-use super::{Interfaces, Patience, Rest, RestPort, RestTotals, Services, answer, start};
+use super::{Interfaces, OverloadRefusal, Patience, Rest, RestPort, RestTotals, Services, answer, start};
 use crate::http_server::Arrival;
 use crate::http_server::entrance_tests::{basic, closed, entrance, network};
 use crate::limits::{API_REQUEST_BYTES, API_SMALL_BODY_BYTES};
@@ -137,6 +137,8 @@ async fn a_request_from_another_machine_needs_a_login_whatever_the_node_behind_t
         let (lifecycle, totals) = (Arc::new(Lifecycle::starting()), Arc::new(RestTotals::default()));
         let (_is_open, port) = tokio::sync::watch::channel(());
         let rest = Arc::new(Rest::new(entrance, lifecycle, totals, Patience::default(), port));
+        let turns = Arc::clone(&rest.turns);
+        tokio::spawn(async move { turns.run().await });
         let interfaces = Interfaces { grpc: Services::new(&rest), rest };
         for request in [
             "GET /v1/kv/default/k",
@@ -172,6 +174,31 @@ async fn a_request_from_another_machine_needs_a_login_whatever_the_node_behind_t
             }
         }
     }
+}
+
+#[test]
+async fn a_refusal_under_overload_says_in_each_protocol_that_nothing_has_happened() {
+    let request = |path: &str, kind: &str| {
+        let head = Request::builder().version(Version::HTTP_2).method("POST").uri(path);
+        head.header(header::CONTENT_TYPE, kind).body(Body::empty()).expect("a request")
+    };
+    let refusal = OverloadRefusal::default();
+    let (head, body) = refusal.answer(request("/v1/kv/default/k", "text/plain")).await.into_parts();
+    let body = axum::body::to_bytes(body, 4096).await.expect("it is short");
+    let problem: serde_json::Value = serde_json::from_slice(&body).expect("it is JSON");
+    assert_eq!((head.status.as_u16(), head.headers[header::RETRY_AFTER].as_bytes()), (503, &b"1"[..]));
+    assert_eq!([&problem["type"], &problem["changed"]], ["urn:rondo:problem:busy", "no"]);
+
+    let answer = refusal.answer(request("/rondo.v1.KV/Put", "application/grpc")).await;
+    let status = tonic::Status::from_header_map(answer.headers()).expect("it has a status");
+    assert_eq!((answer.status().as_u16(), status.code()), (200, Code::Unavailable));
+    assert_eq!(answer.headers()["rondo-changed"], "no");
+
+    let applies = |path: &str| OverloadRefusal::applies_to(&request(path, "application/grpc"));
+    assert!(["/v1/kv/default/k", "/rondo.v1.KV/Get", "/rondo.v1.KV/Add"].into_iter().all(applies));
+    let waiting =
+        ["/v1/batch", "/v1/watch/a", "/rondo.v1.KV/Batch", "/rondo.v1.KV/Keys", "/grpc.health.v1.Health/Check"];
+    assert!(!waiting.into_iter().any(applies));
 }
 
 const DATA: u8 = 0;

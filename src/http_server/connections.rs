@@ -1,23 +1,18 @@
-//! Accepts, serves and closes the connections of an HTTP port. At its connection limit, the port evicts an existing
-//! connection to admit a new one. A flood of connections therefore cannot lock out a health probe.
-//!
-//! The limit is enforced by [`PendingConnections`], which also chooses the connection to evict. On the node's other
-//! ports, it counts only connections that have not finished the handshake. HTTP has no handshake that identifies a
-//! client, so here it counts all connections, even idle ones. An evicted connection stays open until its current
-//! request is answered, unless too many evicted connections are already open.
+//! Accepts, serves and closes the connections of an HTTP port. [`OpenConnections`] limits their number.
 //!
 //! The first byte of a connection shows whether it uses TLS. An incomplete TLS handshake has the same limits as an
 //! incomplete request.
 
-use std::collections::HashMap;
+#[cfg(test)]
+mod tests;
+
 use std::future::{Future, poll_fn};
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::pin::pin;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::Poll;
-use std::time::Instant;
 
 use axum::Router;
 use hyper::service::{Service, service_fn};
@@ -25,22 +20,21 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use rondo_protocol::access::is_same_machine;
-use rondo_protocol::cluster::pending_connections::{Admission, PendingConnections};
-use rondo_protocol::now;
-use rondo_protocol::ticket::Ticket;
 use rondo_shards::ServerCertificate;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
+use super::activity::ConnectionActivity;
+use super::open_connections::OpenConnections;
 use super::traffic::{Metered, Traffic};
-use super::{Arrival, ListenerLimits};
+use super::{Arrival, ListenerLimits, NewWork, Turns};
 use crate::limits::{
-    HTTP_ACCEPT_RETRY_AFTER, HTTP_ANSWER_TAKEN_WITHIN, HTTP_STOP_GRACE, HTTP_STOP_PROGRESS_BYTES, HTTP2_CANCELLED_MAX,
-    HTTP2_SEND_BYTES,
+    HTTP_ACCEPT_RETRY_AFTER, HTTP_ACCEPTS_AT_ONCE, HTTP_ANSWER_TAKEN_WITHIN, HTTP_STOP_GRACE, HTTP_STOP_PROGRESS_BYTES,
+    HTTP2_CANCELLED_MAX, HTTP2_SEND_BYTES,
 };
 
 /// The first byte of a TLS connection: the record type `handshake`. No HTTP request begins with it.
@@ -65,11 +59,14 @@ trait HttpStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> HttpStream for T {}
 
-/// An open connection.
-struct OpenConnection {
-    task: AbortHandle,
-    /// Dropping this sender evicts the connection: it closes after its current response.
-    _eviction: oneshot::Sender<()>,
+/// What all connections of a port share.
+struct Port {
+    routes: Router,
+    limits: ListenerLimits,
+    certificate: Arc<ServerCertificate>,
+    turns: Arc<Turns>,
+    /// Closes when the port shuts down.
+    is_open: watch::Receiver<()>,
 }
 
 /// A handle that closes a client's connection immediately, even during a transfer. It is stored in the extensions of
@@ -121,53 +118,47 @@ pub(crate) async fn serve(
     routes: Router,
     limits: ListenerLimits,
     certificate: &Arc<ServerCertificate>,
+    turns: Arc<Turns>,
     evicted: &AtomicU64,
     closing: impl Future<Output = ()>,
 ) {
-    let (began, mut pending_connections) = (Instant::now(), PendingConnections::new(limits.pending_connections));
-    let (mut serving, mut open) = (JoinSet::new(), HashMap::<Ticket, OpenConnection>::new());
-    let mut closing = pin!(closing);
-    let (port_is_open, port) = watch::channel(());
-    loop {
-        let accepted = tokio::select! {
-            accepted = accept(&listeners) => accepted,
-            () = closing.as_mut() => break,
-        };
-        let stream = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                // The usual cause is a lack of file descriptors, which lasts until a connection closes.
-                tracing::warn!(%error, "cannot accept an HTTP connection; trying again");
-                tokio::time::sleep(HTTP_ACCEPT_RETRY_AFTER).await;
-                continue;
-            }
-        };
-        while let Some(ended) = serving.try_join_next() {
-            // Skip aborted tasks. A task is aborted only on eviction, which has already removed its connection.
-            let Ok(ended) = ended else { continue };
-            pending_connections.leave(ended);
-            open.remove(&ended);
-        }
-        let now = now::Instant::default() + began.elapsed();
-        let Admission::Admitted { pending, evicted: oldest } = pending_connections.arrive(stream.address(), now) else {
-            continue;
-        };
-        if let Some(oldest) = oldest.and_then(|oldest| open.remove(&oldest)) {
-            if 2 * limits.pending_connections.room <= serving.len() {
-                oldest.task.abort();
-            }
-            evicted.fetch_add(1, Ordering::Relaxed);
-        }
-        let (eviction, is_evicted) = oneshot::channel();
-        let connection = serve_one(stream, routes.clone(), limits, Arc::clone(certificate), is_evicted, port.clone());
-        let task = serving.spawn(async move {
-            connection.await;
-            pending
-        });
-        open.insert(pending, OpenConnection { task, _eviction: eviction });
+    let (port_is_open, is_open) = watch::channel(());
+    let port =
+        Arc::new(Port { routes, limits, certificate: Arc::clone(certificate), turns: Arc::clone(&turns), is_open });
+    let starting = tokio::spawn(async move { turns.run().await });
+    let mut connections = OpenConnections::new(limits);
+    tokio::select! {
+        () = accept_all(&listeners, &port, &mut connections, evicted) => {}
+        () = closing => {}
     }
-    drop((listeners, open, port_is_open));
-    while serving.join_next().await.is_some() {}
+    drop((listeners, port_is_open));
+    connections.close().await;
+    starting.abort();
+}
+
+/// Accepts connections for ever, a few at a time. While the port is full, new ones wait in the kernel.
+async fn accept_all(listeners: &[Listener], port: &Arc<Port>, connections: &mut OpenConnections, evicted: &AtomicU64) {
+    loop {
+        for _ in 0..HTTP_ACCEPTS_AT_ONCE {
+            if connections.is_full() {
+                sleep(HTTP_ACCEPT_RETRY_AFTER).await;
+            } else {
+                port.turns.wait(NewWork::Connection).await;
+                match accept(listeners).await {
+                    Ok(stream) => connections.admit(stream.address(), |activity, is_evicted| {
+                        serve_one(stream, Arc::clone(port), activity, is_evicted)
+                    }),
+                    Err(error) => {
+                        // The usual cause is a lack of file descriptors, which lasts until a connection closes.
+                        tracing::warn!(%error, "cannot accept an HTTP connection; trying again");
+                        sleep(HTTP_ACCEPT_RETRY_AFTER).await;
+                    }
+                }
+            }
+            evicted.fetch_add(connections.make_space() as u64, Ordering::Relaxed);
+        }
+        yield_now().await;
+    }
 }
 
 /// Accepts the next connection of any listener.
@@ -202,7 +193,7 @@ impl Accepted {
 
     /// Prepares an accepted connection for HTTP. For TCP, waits for the first byte, and performs the TLS handshake if
     /// that byte starts one.
-    async fn open(self, certificate: &ServerCertificate) -> io::Result<(Box<dyn HttpStream>, Arrival)> {
+    async fn open(self, port: &Port) -> io::Result<(Box<dyn HttpStream>, Arrival)> {
         let (stream, from) = match self {
             Accepted::Tcp(stream, from) => (stream, from),
             Accepted::Unix(stream) => {
@@ -225,35 +216,15 @@ impl Accepted {
         if !is_encrypted {
             return Ok((Box::new(stream), arrival));
         }
-        let stream = TlsAcceptor::from(certificate.http_config_at(own)).accept(stream).await?;
+        port.turns.wait(NewWork::Handshake).await;
+        if stream.ready(Interest::READABLE).await?.is_read_closed() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let stream = TlsAcceptor::from(port.certificate.http_config_at(own)).accept(stream).await?;
         // Acknowledge the end of the TLS handshake immediately. A client that uses Nagle's algorithm does not send its
         // request until it gets this ACK.
         let _ = rustix::net::sockopt::set_tcp_quickack(stream.get_ref().0, true);
         Ok((Box::new(stream), arrival))
-    }
-}
-
-/// The request counters of one connection.
-#[derive(Default)]
-struct Requests {
-    begun: AtomicUsize,
-    under_way: AtomicUsize,
-}
-
-/// A guard that counts a request as in progress.
-struct UnderWay(Arc<Requests>);
-
-impl Requests {
-    fn begin(self: &Arc<Requests>) -> UnderWay {
-        self.begun.fetch_add(1, Ordering::Relaxed);
-        self.under_way.fetch_add(1, Ordering::Relaxed);
-        UnderWay(Arc::clone(self))
-    }
-}
-
-impl Drop for UnderWay {
-    fn drop(&mut self) {
-        self.0.under_way.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -273,17 +244,16 @@ fn http_of(limits: ListenerLimits) -> auto::Builder<TokioExecutor> {
 }
 
 /// Serves one HTTP connection. Returns when the client closes it, when it is evicted, or when no request arrives within
-/// `limits.head_within`. The channel `port` closes when the HTTP port shuts down.
+/// `limits.head_within`.
 async fn serve_one(
     stream: Accepted,
-    routes: Router,
-    limits: ListenerLimits,
-    certificate: Arc<ServerCertificate>,
+    port: Arc<Port>,
+    activity: Arc<ConnectionActivity>,
     mut is_evicted: oneshot::Receiver<()>,
-    mut port: watch::Receiver<()>,
 ) {
+    let limits = port.limits;
     let opened = tokio::select! {
-        opened = timeout(limits.head_within, stream.open(&certificate)) => opened,
+        opened = timeout(limits.head_within, stream.open(&port)) => opened,
         _ = &mut is_evicted => return,
     };
     let (stream, arrival) = match opened {
@@ -292,15 +262,12 @@ async fn serve_one(
         Err(_) => return,
     };
     let http = http_of(limits);
-    let (routes, hang_up, requests) = (TowerToHyperService::new(routes), HangUp::default(), Arc::<Requests>::default());
+    let (routes, hang_up) = (TowerToHyperService::new(port.routes.clone()), HangUp::default());
     let answer = service_fn(|mut request| {
         request.extensions_mut().insert(hang_up.clone());
         request.extensions_mut().insert(arrival);
-        let (answer, under_way) = (routes.call(request), requests.begin());
-        async move {
-            let _under_way = under_way;
-            answer.await
-        }
+        let (answer, open) = (routes.call(request), activity.begin());
+        async move { answer.await.map(|response| response.map(|body| open.answer(body))) }
     });
     let traffic = Arc::clone(&hang_up.0.traffic);
     let stream = Metered { stream, traffic: Arc::clone(&traffic) };
@@ -308,12 +275,14 @@ async fn serve_one(
     let mut seen = 0;
     loop {
         tokio::select! {
-            _ = poll_fn(|cx| traffic.poll_turn(connection.as_mut(), cx)) => return,
+            biased;
             () = hang_up.0.closing.notified() => return,
+            // A request that has arrived with the eviction is still answered.
+            _ = poll_fn(|cx| traffic.poll_turn(connection.as_mut(), cx)) => return,
             _ = &mut is_evicted => break,
             () = sleep(limits.head_within) => {
-                let begun = requests.begun.load(Ordering::Relaxed);
-                if seen == begun && requests.under_way.load(Ordering::Relaxed) == 0 {
+                let begun = activity.begun();
+                if seen == begun && activity.has_answered_all() {
                     break;
                 }
                 seen = begun;
@@ -321,13 +290,14 @@ async fn serve_one(
         }
     }
     // If no request has started, close immediately: a graceful shutdown would wait for the first request's headers.
-    if requests.begun.load(Ordering::Relaxed) == 0 {
+    if activity.begun() == 0 {
         return;
     }
     connection.as_mut().graceful_shutdown();
     let stalled_at_stop = async {
-        while port.changed().await.is_ok() {}
-        stalled(&requests, &traffic).await;
+        let mut is_open = port.is_open.clone();
+        while is_open.changed().await.is_ok() {}
+        stalled(&activity, &traffic).await;
     };
     tokio::select! {
         _ = poll_fn(|cx| traffic.poll_turn(connection.as_mut(), cx)) => {}
@@ -338,8 +308,8 @@ async fn serve_one(
 
 /// Waits until the connection stalls, that is, until no request is in progress and the client is reading almost
 /// nothing.
-async fn stalled(requests: &Requests, traffic: &Traffic) {
-    let is_idle = || requests.under_way.load(Ordering::Relaxed) == 0;
+async fn stalled(activity: &ConnectionActivity, traffic: &Traffic) {
+    let is_idle = || activity.has_answered_all();
     loop {
         let (was_idle, written) = (is_idle(), traffic.written());
         sleep(HTTP_STOP_GRACE).await;

@@ -6,10 +6,14 @@
 //!
 //! Handling the admitted requests is left to each port.
 
+mod activity;
 mod audit;
 mod connections;
 mod entrance;
+mod open_connections;
+mod overload;
 mod traffic;
+mod turns;
 
 use std::io;
 use std::net::{IpAddr, TcpListener};
@@ -28,6 +32,7 @@ pub(crate) use connections::{HangUp, Listener, WeakHangUp, serve};
 #[cfg(test)]
 pub(crate) use entrance::tests as entrance_tests;
 pub(crate) use entrance::{Arrival, Caller, HttpEntrance, LOGIN_SCHEME, credentials, status_of};
+pub(crate) use turns::{NewWork, Turns};
 
 /// The limits of one port.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +40,8 @@ pub(crate) struct ListenerLimits {
     /// The limit on open connections, including idle ones. Evicted connections that are still sending their last
     /// response do not count towards it. They have a separate limit of the same size.
     pub(crate) pending_connections: PendingLimits,
+    /// True if a connection may be evicted although it has a request in progress.
+    pub(crate) evicts_busy: bool,
     /// The time allowed for receiving a request's headers, measured from the start of the connection or from its
     /// previous response.
     pub(crate) head_within: Duration,

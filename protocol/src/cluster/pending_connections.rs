@@ -93,6 +93,27 @@ impl PendingConnections {
         Admission::Admitted { pending: self.here.insert(PendingConnection { source, since: now }), evicted }
     }
 
+    /// Like [`PendingConnections::arrive`], for a caller that evicts with [`PendingConnections::evict_among`]. Returns
+    /// `None` if the rate limit is exceeded.
+    pub fn arrive_without_eviction(&mut self, address: IpAddr, now: Instant) -> Option<Ticket> {
+        let source = Source::of(address);
+        self.count(source, now).then(|| self.here.insert(PendingConnection { source, since: now }))
+    }
+
+    /// Evicts up to `count` of `candidates`: those of the most crowded addresses, and otherwise the first ones.
+    pub fn evict_among(&mut self, mut candidates: Vec<Ticket>, count: usize) -> Vec<Ticket> {
+        let (mut networks, mut sources) = (BTreeMap::<u128, u32>::new(), BTreeMap::<Source, u32>::new());
+        for PendingConnection { source, .. } in candidates.iter().filter_map(|pending| self.here.get(*pending)) {
+            *networks.entry(source.network).or_default() += 1;
+            *sources.entry(*source).or_default() += 1;
+        }
+        let crowd_of = |one: &PendingConnection| (networks[&one.source.network], sources[&one.source]);
+        candidates.sort_by_cached_key(|pending| core::cmp::Reverse(self.here.get(*pending).map(crowd_of)));
+        candidates.truncate(count);
+        candidates.iter().for_each(|pending| self.leave(*pending));
+        candidates
+    }
+
     /// Removes a pending connection that has identified itself or was closed.
     pub fn leave(&mut self, pending: Ticket) {
         self.here.remove(pending);

@@ -23,6 +23,7 @@ use crate::api::budget::Reservation;
 use crate::api::execution::{BatchAnswer, Execution, OperationResult, raw_size};
 use crate::api::outgoing::body_of;
 use crate::api::{Incoming, Problem, Rest};
+use crate::http_server::NewWork;
 use crate::limits::{API_OPERATION_BYTES, GRPC_MESSAGE_BYTES_MAX, GRPC_WATCH_BYTES_MAX, REST_BATCH_OPERATIONS_MAX};
 
 /// A minimal form of [`BatchRequest`], used only to count the operations. Decoding it skips their content, and
@@ -64,6 +65,7 @@ pub(super) async fn serve(rest: &Arc<Rest>, method: &str, head: &Parts, body: In
 }
 
 async fn batch(rest: &Rest, head: &Parts, message: &Bytes) -> Result<Response, Problem> {
+    rest.turns.wait(NewWork::Batch).await;
     let count = framing::decode::<BatchOutline>(message)?.operations.len();
     if REST_BATCH_OPERATIONS_MAX < count {
         let detail = format!("a batch has at most {REST_BATCH_OPERATIONS_MAX} operations, this one has {count}");

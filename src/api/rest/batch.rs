@@ -25,6 +25,7 @@ use crate::api::execution::{BatchAnswer, Execution};
 use crate::api::incoming::Received;
 use crate::api::outgoing::body_of;
 use crate::api::{Incoming, Problem, Rest};
+use crate::http_server::NewWork;
 use crate::limits::{API_OPERATION_BYTES, REST_BATCH_BYTES_MAX, REST_BATCH_OPERATIONS_MAX};
 
 const SHORTEST_OPERATION: &str = r#"{"op":"get","key":""}"#;
@@ -51,6 +52,7 @@ pub(super) async fn serve(rest: &Rest, head: &Parts, body: &mut Incoming) -> Res
     // Hold the body's memory reservation until the request ends. After the body is dropped, the reservation accounts
     // for the keys and values parsed from it.
     let Received { bytes, counted: _counted } = body.read(rest, head, REST_BATCH_BYTES_MAX).await?;
+    rest.turns.wait(NewWork::Batch).await;
     let (mut space, until) = (rest.budget.reservation(), Instant::now() + parameters.timeout);
     let most = REST_BATCH_OPERATIONS_MAX.min(bytes.len() / SHORTEST_OPERATION.len());
     space.add(most * API_OPERATION_BYTES, until).await?;
