@@ -208,6 +208,10 @@ pub(crate) const API_OPERATION_BYTES: usize = 2 * 1024;
 pub(crate) const API_WRITE_BYTES: usize = 26 * 1024;
 /// Maximum length of the detail text in an error response, in bytes. The text can quote the request.
 pub(crate) const API_DETAIL_BYTES_MAX: usize = 1024;
+/// The first pause of a batch or a stream whose node is busy. It is the delay that the node asks for, and doubles.
+pub(crate) const API_BUSY_PAUSE_MIN: Duration = Duration::from_millis(20);
+/// The longest such pause. A request is not repeated with less than this time left, because its outcome might be unknown.
+pub(crate) const API_BUSY_PAUSE_MAX: Duration = Duration::from_millis(320);
 /// Small results of a batch are coalesced into response chunks of up to this many bytes.
 pub(crate) const API_PIECE_BYTES: usize = 64 * 1024;
 /// How often an HTTP request that is waiting for memory checks whether enough is free. Only the first request in the

@@ -11,9 +11,10 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use rondo_client::{Client, Context, Error, Keys, KeysWanted, Operation, Options, Outcome, Refusal};
 use rondo_common::operations::is_read;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::budget::{Budget, Reservation};
+use super::bulk_pauses::{BulkPauses, is_busy};
 use super::callers::{RequestOrigin, RequestTimer};
 use super::outgoing::exact;
 use crate::limits::{
@@ -73,7 +74,7 @@ impl Execution {
         for (first, chunk) in (0..).step_by(at_once).zip(operations.chunks(at_once)) {
             let results = match are_reads && REST_BATCH_ANSWER_BYTES <= answer.bytes() {
                 true => vec![Err(Error::Refused { refusal: Refusal::ReplyFull, retry_after: None }); chunk.len()],
-                false => self.run(chunk, options, answer.size_of).await,
+                false => self.run_patiently(chunk, options, answer.size_of).await,
             };
             (first..).zip(results).for_each(|(index, result)| answer.push(encode(index, result)));
             self.space.settle(answer.memory());
@@ -99,6 +100,27 @@ impl Execution {
             lacking = page.0.len();
         }
         Err(BUSY)
+    }
+
+    /// Like [`Execution::run`], but repeats the operations that the node refuses as busy.
+    async fn run_patiently(
+        &mut self,
+        operations: &[Operation],
+        options: &Options,
+        size_of: EncodedSize,
+    ) -> Vec<OperationResult> {
+        let mut results = self.run(operations, options, size_of).await;
+        let mut pauses = BulkPauses::new(self.until);
+        while results.iter().any(is_busy)
+            && let Some(pause) = pauses.take(Instant::now())
+        {
+            sleep(pause).await;
+            let refused: Vec<usize> = (0..results.len()).filter(|index| is_busy(&results[*index])).collect();
+            let again = refused.iter().map(|index| operations[*index].clone()).collect();
+            let (repeated, _) = self.attempt(again, options, size_of).await;
+            refused.into_iter().zip(repeated).for_each(|(index, result)| results[index] = result);
+        }
+        results
     }
 
     async fn run(&mut self, operations: &[Operation], options: &Options, size_of: EncodedSize) -> Vec<OperationResult> {

@@ -11,6 +11,7 @@
 //! probes.
 
 mod budget;
+mod bulk_pauses;
 mod callers;
 mod clients;
 mod execution;

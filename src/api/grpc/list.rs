@@ -13,13 +13,14 @@ use hyper::body::Frame;
 use rondo_client::{BadInput, Client, Error, Keys, KeysWanted, Options};
 use rondo_protocol::access::GuardedAction;
 use rondo_protocol::limits::{KEY_BYTES_MAX, REQUEST_TIMEOUT_DEFAULT};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::framing;
 use super::messages::{KeysReply, KeysRequest};
 use super::status::timeout_of;
 use super::steps::keyspace_of;
+use crate::api::bulk_pauses::{BulkPauses, is_busy};
 use crate::api::execution::Execution;
 use crate::api::outgoing::piece_of;
 use crate::api::{Problem, Rest};
@@ -86,7 +87,14 @@ impl Listing {
             let cursor = next.map(|next| next.to_string()).unwrap_or_default();
             (framing::encode(&KeysReply { keys, cursor }), next)
         };
-        let page = execution.list(&wanted, &Options::new().keyspace(&self.keyspace), encode).await;
+        let (options, mut pauses) = (Options::new().keyspace(&self.keyspace), BulkPauses::new(until));
+        let mut page = execution.list(&wanted, &options, encode).await;
+        while is_busy(&page)
+            && let Some(pause) = pauses.take(Instant::now())
+        {
+            sleep(pause).await;
+            page = execution.list(&wanted, &options, encode).await;
+        }
         let right = GuardedAction::Read(self.keyspace.as_bytes());
         let (page, next) = page.map_err(|error| self.rest.explain(Problem::of_read(&error), &self.head, right))?;
         self.wanted = next.map(|next| wanted.cursor(next));
