@@ -87,6 +87,8 @@ const LIMITS: ListenerLimits = ListenerLimits {
     pending_connections: ADMIN_PENDING,
     // Clients that read no answers must not lock out probes and operators.
     evicts_busy: true,
+    // A probe from a shell closes its side before it reads.
+    skips_departed: false,
     head_within: ADMIN_REQUEST_WITHIN,
     head_bytes_max: ADMIN_HEAD_BYTES_MAX,
     window_bytes: ADMIN_WINDOW_BYTES,

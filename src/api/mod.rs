@@ -86,6 +86,7 @@ pub(crate) fn start(
     let limits = ListenerLimits {
         pending_connections: REST_PENDING,
         evicts_busy: false,
+        skips_departed: true,
         head_within: patience.head,
         head_bytes_max: REST_HEAD_BYTES_MAX,
         window_bytes: API_WINDOW_BYTES,

@@ -214,6 +214,10 @@ impl Accepted {
         let (is_local, is_encrypted) = (is_same_machine(own, from.ip()), first[0] == TLS_HANDSHAKE);
         let arrival = Arrival::Network { from, is_local, is_encrypted };
         if !is_encrypted {
+            // The runtime learns only from its next poll of the sockets that the client has left.
+            if port.limits.skips_departed {
+                yield_now().await;
+            }
             return Ok((Box::new(stream), arrival));
         }
         port.turns.wait(NewWork::Handshake).await;

@@ -42,6 +42,8 @@ pub(crate) struct ListenerLimits {
     pub(crate) pending_connections: PendingLimits,
     /// True if a connection may be evicted although it has a request in progress.
     pub(crate) evicts_busy: bool,
+    /// True if the first request of a connection is dropped when its client has already closed its side.
+    pub(crate) skips_departed: bool,
     /// The time allowed for receiving a request's headers, measured from the start of the connection or from its
     /// previous response.
     pub(crate) head_within: Duration,

@@ -58,6 +58,7 @@ impl TestPort {
         let limits = ListenerLimits {
             pending_connections: PendingLimits { room: CONNECTIONS_MAX, stay: within, rate: 2000 },
             evicts_busy: false,
+            skips_departed: true,
             head_within: within,
             head_bytes_max: 8192,
             window_bytes: 65_535,
