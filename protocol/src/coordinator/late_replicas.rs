@@ -214,9 +214,9 @@ impl LateRank {
     pub(crate) const IN_TIME: LateRank = LateRank(0);
     pub(crate) const STOPPING: LateRank = LateRank(u32::MAX);
 
-    /// The rank of a replica that is overdue by [`REQUEST_STUCK_AFTER`].
-    pub(crate) fn stuck() -> LateRank {
-        LateRank::of(REQUEST_STUCK_AFTER)
+    /// True if a replica of this rank is overdue by about `time` or more.
+    pub(crate) fn is_overdue_by(self, time: Duration) -> bool {
+        LateRank::of(time) <= self
     }
 
     /// True if a replica of this rank is far less late than a request that has waited for `waited`. In an overloaded

@@ -349,6 +349,18 @@ fn an_old_expiry_takes_a_ballot_if_the_last_replica_has_a_renewal_or_no_seal_or_
 }
 
 #[test]
+fn an_old_expiry_takes_no_ballot_if_all_replicas_are_slow() {
+    let mut node = Node::new(&registers(0b111));
+    node.hold(&long_expired());
+    node.get();
+    node.pass(PAUSE);
+    node.vote(&[1], &Vote::Sealed(ballot(5)));
+    node.pass(PAUSE);
+    node.vote(&[2], &Vote::Sealed(ballot(5)));
+    assert!(matches!(node.outputs.replies[..], [DataReply::NotFound { .. }]), "{:?}", node.outputs.replies);
+}
+
+#[test]
 fn an_old_expiry_takes_a_ballot_while_a_former_replica_may_have_a_renewal() {
     for (before, round) in [(0b0111, Round::Read), (0b1011, Round::Prepare)] {
         let mut node = Node::new(&registers(before));

@@ -7,7 +7,6 @@ use super::reading::{conclude_read, read_again};
 use super::requests::RegisterRequest;
 use super::{back_off, get_mut, pause, sealed, woken};
 use crate::causality::Ballot;
-use crate::coordinator::late_replicas::stuck_at;
 use crate::deadline::Deadline;
 use crate::limits::{REGISTER_TRY_MAX, REQUEST_STUCK_AFTER};
 use crate::node::NodeId;
@@ -56,7 +55,7 @@ pub(super) fn ask(
     if matches!(register.stage, RegisterStage::Reading { is_first: true, .. }) {
         wake = wake.min(cx.now.instant + cx.state.late.hedging.delay());
     } else if matches!(register.stage, RegisterStage::Confirming { .. }) {
-        wake = wake.min(stuck_at(cx.now.instant, wake));
+        wake = wake.min(cx.now.instant + sealed::patience(&register, cx));
     }
     let ticket = operations.insert(Operation::Register(register), Some(wake));
     let Some(register) = get_mut(ticket, operations) else { return };

@@ -1,12 +1,15 @@
 //! Reports an expired register as absent without a round of Paxos, if all replicas have [sealed](seal) its record.
 
+use core::time::Duration;
+
 use super::changing::enter;
 use super::ending::succeed;
 use super::get_mut;
 use super::operation::{Register, RegisterStage};
 use super::requests::RegisterRequest;
 use super::rounds::ask;
-use crate::coordinator::late_replicas::LateRank;
+use crate::coordinator::late_replicas::stuck_at;
+use crate::limits::STUCK_LATENCY_TIMES;
 use crate::operations::in_flight::InFlight;
 use crate::register::record::RegisterRecord;
 use crate::register::seal;
@@ -24,7 +27,14 @@ pub(super) fn may_confirm(register: &Register, record: &RegisterRecord, cx: &Con
         && !register.requests.iter().any(RegisterRequest::is_watch_get)
         && cx.members.has_no_former_replica_after(record.accepted)
         && plan.reachable(replicas, cx) == replicas
-        && replicas.places().all(|place| cx.rank_at(plan, place) < LateRank::stuck())
+        && !replicas.places().any(|place| cx.rank_at(plan, place).is_overdue_by(patience(register, cx)))
+}
+
+/// How long a get waits for the last replicas. It is relative to the time that the majority has taken: if all replicas
+/// are slow, falling back on Paxos would keep them so.
+pub(super) fn patience(register: &Register, cx: &Context<'_>) -> Duration {
+    let now = cx.now.instant;
+    (stuck_at(now, register.plan.deadline) - now).max((now - register.bid_at) * STUCK_LATENCY_TIMES)
 }
 
 /// Asks the replicas that have not reported `record` as sealed yet. `holders` have answered the read with its ballot.
