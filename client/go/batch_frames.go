@@ -34,7 +34,6 @@ type round struct {
 // own keys. The goroutine of a frame only sends it; all decisions are made here.
 func (c *call) runFrames(ctx context.Context, prepared []*operation) {
 	waiting, ended := c.split(prepared, round{turn: turn{1, c.rank}}), make(chan *frame)
-	c.client.budget.calls.Add(int64(len(waiting)))
 	for inFlight, bytes := 0, 0; inFlight > 0 || len(waiting) > 0; {
 		if len(waiting) == 0 || inFlight == batchFramesMax || bytes >= batchBytesMax {
 			f := <-ended
@@ -143,6 +142,9 @@ func (c *call) settleFrame(ctx context.Context, f *frame) []*frame {
 		frames = append(frames, &frame{operations: f.unsent, bytes: f.bytes, round: rest})
 	}
 	f.attempt += f.reply.repeats
+	if fitting > 0 {
+		c.client.budget.earn(f.attempt)
+	}
 	var unfit, again []*operation
 	next, terms := f.round, c.retryTerms(f.operations[0], f.attempt)
 	var delay time.Duration

@@ -84,6 +84,9 @@ func (c *changeRace) repeat(ctx context.Context, now time.Time) {
 		return
 	}
 	if !c.isGranted {
+		if !c.isForLease && !c.client.budget.withdraw(now) {
+			return
+		}
 		c.client.reportRetry(ctx, c.entrants[0].unanswered())
 	}
 	c.latest, c.repeats, c.isGranted = route[next], c.repeats+1, false

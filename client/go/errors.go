@@ -121,8 +121,7 @@ type retryClass int
 const (
 	never retryClass = iota
 	later
-	elsewhere        // the failure is specific to one node, so the first retry is immediate
-	elsewhereForFree // and that retry is outside the budget
+	elsewhere // the failure is specific to one node, so the first retry is immediate
 )
 
 func (e *Error) retry() retryClass {
@@ -137,10 +136,9 @@ func (k Kind) retry() retryClass {
 	case ErrBusy, ErrDeadlinePassed, ErrReplyFull, ErrHintsFull, ErrUnacknowledged, ErrNotSent,
 		ErrLockHeld:
 		return later
-	case ErrNoAnswer, ErrConnectionLost, ErrUnreachable:
+	case ErrNoAnswer, ErrConnectionLost, ErrUnreachable,
+		ErrNotEnoughReplicas, ErrClockSkew, ErrDiskFailed, ErrUnreadable, ErrStopping, ErrDiskFull, ErrEpochTooOld:
 		return elsewhere
-	case ErrNotEnoughReplicas, ErrClockSkew, ErrDiskFailed, ErrUnreadable, ErrStopping, ErrDiskFull, ErrEpochTooOld:
-		return elsewhereForFree
 	}
 	return never
 }

@@ -30,6 +30,8 @@ type race struct {
 	// failure is the most informative one so far.
 	failure reply
 	isPaid  bool
+	// retried is the node of the latest hedge that the retry budget has paid for.
+	retried *peer
 }
 
 type entrant struct {
@@ -57,7 +59,7 @@ func (c *Client) exchange(ctx context.Context, request request, to aim) reply {
 	result := r.run(ctx, now)
 	r.timer.Stop()
 	r.withdrawAll()
-	r.client, r.body, r.route, r.failure = nil, nil, nil, reply{}
+	r.client, r.body, r.route, r.retried, r.failure = nil, nil, nil, nil, reply{}
 	races.Put(r)
 	if result.err != nil && c.sites != nil && !to.stay().isProbe {
 		result.err = c.failureAt(ctx, to.stay(), result)
@@ -109,7 +111,8 @@ func (r *race) run(ctx context.Context, now time.Time) reply {
 					return r.failure
 				}
 				if checkAt = now.Add(silence); r.reads > 0 {
-					checkAt, pause = now.Add(pause), min(2*pause, silentAfter/2)
+					// With a fixed pause, the checks of a long backlog would take all the CPU of the client.
+					checkAt, pause = now.Add(pause), pause+pause/2
 				}
 				continue
 			}
@@ -163,6 +166,11 @@ func (r *race) hedge(ctx context.Context, now time.Time, silence time.Duration) 
 			return true
 		}
 		r.isPaid = true
+	} else if r.reads > 0 {
+		if !r.client.budget.withdraw(now) {
+			return true
+		}
+		r.retried = r.route[index]
 	}
 	if r.reads > 0 {
 		r.client.reportHedge(ctx, r.route[index].address)
@@ -241,6 +249,9 @@ func (r *race) onEvent(ctx context.Context, event reply) bool {
 	}
 	if r.op == opGet {
 		r.client.hedging.note(time.Since(e.sentAt))
+	}
+	if e.slot.peer == r.retried {
+		r.client.budget.earn(2)
 	}
 	if r.isPaid && index > 0 {
 		r.client.hedging.refund()

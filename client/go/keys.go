@@ -39,7 +39,6 @@ func (c *call) page(ctx context.Context, prefix string, cursor uint64) (keys []s
 	}
 	body := append(append(c.appendTo(nil, opKeys, false), byte(len(c.keyspace))), c.keyspace...)
 	body = appendSized(le.AppendUint16(le.AppendUint64(body, cursor), pageKeys), prefix)
-	c.client.budget.calls.Add(1)
 	request := request{op: opKeys, body: body, deadline: c.deadline, reads: pageKeys}
 	var r reply
 	for t := (turn{1, fresh}); ; t = t.after(err) {
@@ -65,6 +64,7 @@ func (c *call) page(ctx context.Context, prefix string, cursor uint64) (keys []s
 		if !d.complete() {
 			return nil, 0, r.invalid()
 		}
+		c.client.budget.earn(t.attempt)
 		return keys, next, nil
 	}
 }

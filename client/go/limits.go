@@ -78,11 +78,11 @@ const (
 	// Bounds of the random delay before a retry, which doubles with each attempt.
 	backoffFirst = 10 * time.Millisecond
 	backoffMax   = time.Second
-	// The retry budget: five frames or a tenth of a second earn the retry of one frame. Its capacity is large because a
-	// node's failure fails all requests in flight at once.
-	callsPerRetry    = 5
-	retriesPerSecond = 10
-	retriesSavedMax  = 4096
+	// The retry budget: ten successful frames or a tenth of a second earn the retry of one frame. Its capacity is large
+	// because a node's failure fails all requests in flight at once.
+	successesPerRetry = 10
+	retriesPerSecond  = 10
+	retriesSavedMax   = 4096
 	// Frames of one batch that are in flight at once, each with a goroutine, and their bytes. Further frames are not
 	// encoded yet.
 	batchFramesMax = 256

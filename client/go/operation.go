@@ -71,7 +71,6 @@ func (k *Keyspace) begin(ctx context.Context, more []Option) call {
 func (c *call) perform(ctx context.Context, o operation) answer {
 	name := o.name()
 	if o.result.err = c.prepare(ctx, &o); o.result.err == nil && !o.skip() {
-		c.client.budget.calls.Add(1)
 		buffer := scratch.Get().(*[]byte)
 		*buffer = c.repeat(ctx, &o, *buffer)
 		putScratch(buffer)
@@ -98,6 +97,9 @@ func (c *call) repeat(ctx context.Context, o *operation, buffer []byte) []byte {
 		a := r.answer(o.op)
 		c.client.gate.leave(pass, gateOutcome{}.with(r, a.err))
 		a, o.failedAt, t.attempt = r.doubted(a), r.peer(), t.attempt+r.repeats
+		if a.err == nil && c.rank != exempt {
+			c.client.budget.earn(t.attempt)
+		}
 		terms := c.retryTerms(o, t.attempt)
 		if delay, again := c.settle(ctx, o, a, &terms); !again || !c.client.sleepUntilMove(ctx, o.stay, delay) {
 			return buffer

@@ -38,7 +38,9 @@ func (c *Client) retryAfter(ctx context.Context, err *Error, terms *retryTerms) 
 	if class == later || attempt > 1 {
 		delay = max(rand.N(doubled(backoffFirst, attempt-1, backoffMax)), err.RetryAfter)
 	}
-	now, isFree := time.Now(), class == elsewhereForFree && attempt == 1
+	// A stopping node refuses all its requests at once, which may be more than the budget holds. Load causes no such
+	// refusal.
+	now, isFree := time.Now(), err.Kind == ErrStopping && attempt == 1
 	delay, fits := fitDelay(delay, err.RetryAfter, terms.deadline.Sub(now))
 	if !fits {
 		return 0, false
@@ -99,19 +101,31 @@ func doubled(first time.Duration, times int, limit time.Duration) time.Duration 
 }
 
 // retryBudget is a token bucket for the retries of all calls, because retry storms prolong an overload.
+//
+// A retry that succeeds returns its token. So one node that fails all its requests does not empty the bucket, although
+// it gets more than a tenth of them.
 type retryBudget struct {
-	// calls counts the frames of first attempts since the last withdrawal.
-	calls atomic.Int64
+	// successes counts the frames that have succeeded since the last withdrawal.
+	successes atomic.Int64
 
 	mu       sync.Mutex
 	retries  float64
 	filledAt time.Time
 }
 
+// earn credits the success of the attempt of this number.
+func (b *retryBudget) earn(attempt int) {
+	if attempt == 1 {
+		b.successes.Add(1)
+	} else {
+		b.successes.Add(successesPerRetry)
+	}
+}
+
 func (b *retryBudget) withdraw(now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	earned := float64(b.calls.Swap(0))/callsPerRetry + now.Sub(b.filledAt).Seconds()*retriesPerSecond
+	earned := float64(b.successes.Swap(0))/successesPerRetry + now.Sub(b.filledAt).Seconds()*retriesPerSecond
 	b.retries, b.filledAt = min(b.retries+earned, retriesSavedMax), now
 	if b.retries < 1 {
 		return false

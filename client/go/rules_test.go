@@ -65,10 +65,12 @@ func TestANodeIsOverdueThenSilentUntilItAnswers(t *testing.T) {
 	check(0, standing{class: down})
 }
 
-func TestAnEmptyRetryBudgetRefillsWithCallsAndTime(t *testing.T) {
+func TestAnEmptyRetryBudgetRefillsWithSuccessesAndTime(t *testing.T) {
 	now := time.Now()
 	b := retryBudget{filledAt: now}
-	b.calls.Add(callsPerRetry)
+	for range successesPerRetry {
+		b.earn(1)
+	}
 	later := now.Add(150 * time.Millisecond)
 	if !b.withdraw(now) || b.withdraw(now) || !b.withdraw(later) || b.withdraw(later) {
 		t.Fail()

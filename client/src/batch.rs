@@ -4,9 +4,9 @@
 //! if they are large. An operation that fails with a retryable error is sent again in the next round, to the next node
 //! for its key. Results keep the order of the operations.
 //!
-//! A round costs at most one retry from the budget. It counts as an attempt unless its operations were only refused by
-//! the user's quota, or did not fit into a reply. Those go to the same node again. While the quota refuses
-//! requests, a round takes only as many operations as the gate's window, the refused ones first.
+//! A round costs at most one retry from the budget, and earns as one success. It counts as an attempt unless its
+//! operations were only refused by the user's quota, or did not fit into a reply. Those go to the same node again. While
+//! the quota refuses requests, a round takes only as many operations as the gate's window, the refused ones first.
 //!
 //! A register change keeps its client id and sequence number in every round, so that it is applied only once. That
 //! also holds across a move to another site: see `prepare_for_new_site`.
@@ -117,7 +117,6 @@ async fn attempt_all(
         });
         yield_after_frame(place).await;
     }
-    pool.deposit();
     let changer = |open: &Open| match &open.request {
         DataRequest::Change { change, .. } => Some((change.client, change.number)),
         _ => None,
@@ -151,7 +150,7 @@ async fn attempt_all(
             let pool = pool.clone();
             sent.spawn(async move { chunk.send(&pool, class, rank, timeout, deadline).await });
         }
-        let (mut longest, mut forgotten, mut is_paid) = (Duration::ZERO, Vec::new(), None);
+        let (mut longest, mut forgotten, mut is_paid, mut has_earned) = (Duration::ZERO, Vec::new(), None, false);
         loop {
             let (chunk, Attempt { answer, address, .. }) = match only.take() {
                 Some(chunk) => chunk.send(pool, class, rank, timeout, deadline).await,
@@ -164,6 +163,9 @@ async fn attempt_all(
             attempt = attempt.max(chunk.attempt);
             let answers = results_of(answer, chunk.items.len());
             let has_advanced = answers.iter().any(Result::is_ok);
+            if has_advanced && !core::mem::replace(&mut has_earned, true) {
+                pool.on_success(chunk.attempt, class);
+            }
             for ((&place, request), result) in chunk.places.iter().zip(&*chunk.items).zip(answers) {
                 let (is_read, is_first) = (matches!(request, DataRequest::Get { .. }), place < tried_from);
                 let was_doubtful = !is_first && is_doubtful(&results[place]);

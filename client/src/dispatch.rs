@@ -211,6 +211,8 @@ impl<'a> Candidates<'a> {
         let (pool, class) = (self.pool, self.class);
         let send = |target| pool.send_to(target, ask, class, deadline);
         let (mut race, mut pause, mut is_paid) = (Race::new(), self.patience.hedge_delay, false);
+        // The target of the latest hedge that the retry budget has paid for.
+        let mut retried = None;
         loop {
             if race.is_empty() {
                 let index = self.take_next(deadline)?;
@@ -221,6 +223,9 @@ impl<'a> Candidates<'a> {
                 if !attempt.is_success() {
                     self.on_failure(attempt);
                     continue;
+                }
+                if retried == Some(index) {
+                    pool.on_success(2, class);
                 }
                 let mut times = lock(&pool.get_times);
                 if matches!(ask, Ask::Data { .. }) {
@@ -234,11 +239,14 @@ impl<'a> Candidates<'a> {
             let now = Instant::now();
             let is_hopeless = race.running().all(|index| !self.standing(index, now).is_answering());
             let may_pay = !is_paid && race.running().len() == 1 && !pool.has_neighbour() && pool.gate.is_open();
+            let pay =
+                || if is_hopeless { pool.withdraw(class) } else { may_pay && lock(&pool.get_times).policy.spend() };
             match self.find_answering(now) {
-                Some(index) if is_hopeless || may_pay && lock(&pool.get_times).policy.spend() => {
+                Some(index) if pay() => {
                     is_paid |= !is_hopeless;
                     pool.metrics.count_hedge();
                     let index = self.take(index);
+                    retried = is_hopeless.then_some(index).or(retried);
                     race.start(index, send(self.targets[index].clone()));
                 }
                 // A retry at the node that has refused is likelier to succeed than the silent ones are to answer.
@@ -246,7 +254,8 @@ impl<'a> Candidates<'a> {
                 Some(_) | None => {}
             }
             check_at = now + pause;
-            pause = (2 * pause).min(NODE_SILENT_AFTER / 2);
+            // With a fixed pause, the checks of a long backlog would take all the CPU of the client.
+            pause += pause / 2;
         }
     }
 

@@ -78,7 +78,6 @@ pub(crate) async fn list(pool: &Arc<Pool>, wanted: &KeysWanted, options: &Option
     let keyspace = options.keyspace.clone();
     let query = KeyQuery { keyspace, options: options.on_the_wire(), cursor, prefix, keys_max };
     let deadline = Instant::now() + options.timeout;
-    pool.deposit();
     let (ask, mut attempt, mut failed_at, mut rank) = (Ask::Keys(query), 1, None, Rank::New);
     loop {
         let pass = pool.gate.enter(1, rank, options.timeout, deadline).await?;
@@ -90,6 +89,7 @@ pub(crate) async fn list(pool: &Arc<Pool>, wanted: &KeysWanted, options: &Option
         let Attempt { answer, address, .. } = ended;
         let error = match answer {
             Ok(Answer::Data(Ok(Outcome::Get(Get { values, context, .. })))) => {
+                pool.on_success(attempt, RequestClass::Ordinary);
                 let next = core::str::from_utf8(context.as_bytes()).ok().and_then(|next| next.parse().ok());
                 return Ok(Keys { keys: values, next: next.filter(|next: &KeyCursor| !next.is_end()) });
             }

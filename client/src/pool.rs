@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use ahash::AHashMap;
 use rondo_wire::lateness::Awaited;
+use rondo_wire::message::reply::Refusal;
 use rondo_wire::node::NodeId;
 use rondo_wire::ring::Token;
 use rondo_wire::view::Keyspace;
@@ -29,7 +30,7 @@ use crate::mutex::lock;
 use crate::node_health::{NodeHealth, Outstanding, Patience, Standing};
 use crate::options::RequestClass;
 use crate::place::{Place, SlotContent};
-use crate::retry::{RetryBudget, RetryPolicy, fit_delay, is_refused_by_one_node};
+use crate::retry::{RetryBudget, RetryPolicy, fit_delay};
 use crate::routing::{Routing, Target};
 use crate::session::Answer;
 use crate::sockets::{SocketBudget, SocketPermit, SocketPurpose};
@@ -347,8 +348,18 @@ impl Pool {
         Ok(self.routing())
     }
 
-    pub(crate) fn deposit(&self) {
-        lock(&self.budget).deposit();
+    /// Credits the retry budget with the success of the attempt of this number.
+    pub(crate) fn on_success(&self, attempt: usize, class: RequestClass) {
+        match (class, attempt) {
+            (RequestClass::Lease, _) => {}
+            (RequestClass::Ordinary, 1) => lock(&self.budget).deposit(),
+            (RequestClass::Ordinary, _) => lock(&self.budget).refund(),
+        }
+    }
+
+    /// Takes one retry from the budget, unless `class` needs none. Returns false if the budget is empty.
+    pub(crate) fn withdraw(&self, class: RequestClass) -> bool {
+        class == RequestClass::Lease || lock(&self.budget).withdraw(self.started_at.elapsed())
     }
 
     /// Returns the delay before the retry of one request, or `None` if the policy, the deadline or the retry budget
@@ -396,21 +407,20 @@ impl Pool {
         class: RequestClass,
         is_paid: &mut Option<bool>,
     ) -> bool {
-        // One node that refuses everything gets a third of the requests of three, which is more than the budget allows.
-        let is_first_evasion = attempt == 1 && is_refused_by_one_node(error);
-        let is_free =
-            is_first_evasion || class == RequestClass::Lease || error.rate_delay().is_some() || error.awaits_primary();
-        let may_retry =
-            is_free || *is_paid.get_or_insert_with(|| lock(&self.budget).withdraw(self.started_at.elapsed()));
+        // A stopping node refuses all its requests at once, which may be more than the budget holds. Load causes no such
+        // refusal.
+        let is_moved = attempt == 1 && matches!(error, Error::Refused { refusal: Refusal::Stopping, .. });
+        let is_free = is_moved || error.rate_delay().is_some() || error.awaits_primary();
+        let may_retry = is_free || *is_paid.get_or_insert_with(|| self.withdraw(class));
         if may_retry {
             self.metrics.count_retry();
         }
         may_retry
     }
 
-    /// Grants a retry outside the budget, unless the policy allows no attempt after number `attempt`.
-    pub(crate) fn grant_free_retry(&self, attempt: usize) -> bool {
-        let may_retry = attempt < self.policy.attempts_max;
+    /// Returns whether the policy and the budget allow a copy of a change beside the attempt of this number.
+    pub(crate) fn pay_copy(&self, attempt: usize, class: RequestClass) -> bool {
+        let may_retry = attempt < self.policy.attempts_max && self.withdraw(class);
         if may_retry {
             self.metrics.count_retry();
         }

@@ -1,7 +1,7 @@
 //! Retry policy and retry budget.
 //!
 //! The policy decides whether a retry is safe and how long to wait. The budget limits the retries of all requests of a
-//! client together, because retry storms prolong a cluster's overload.
+//! client together, and the requests that it repeats beside a silent node, because retry storms prolong an overload.
 //!
 //! Policy and budget are pure: time and randomness are arguments.
 
@@ -120,7 +120,7 @@ fn is_the_nodes_own_trouble(error: &Error) -> bool {
 }
 
 /// Returns true for a refusal that another node may not share. A node that is cut off from its peers lacks replicas.
-pub(crate) fn is_refused_by_one_node(error: &Error) -> bool {
+fn is_refused_by_one_node(error: &Error) -> bool {
     error.quota().is_none()
         && matches!(
             error,
@@ -137,8 +137,11 @@ pub(crate) fn is_refused_by_one_node(error: &Error) -> bool {
         )
 }
 
-/// A token bucket that limits retries. Each request adds a fraction of a token, and each retry takes one. Tokens also
+/// A token bucket that limits retries. Each success adds a tenth of a token, and each retry takes one. Tokens also
 /// accrue over time, so that a client with little traffic can retry.
+///
+/// A retry that succeeds returns its token. So one node that fails all its requests does not empty the bucket, although
+/// it gets more than a tenth of them.
 #[derive(Clone, Debug)]
 pub struct RetryBudget {
     /// The balance of the retry budget, in thousandths of a retry so that the arithmetic is exact.
@@ -147,9 +150,8 @@ pub struct RetryBudget {
     refused: u64,
 }
 
-/// The amount that each new request adds to the retry budget, in thousandths of a retry. This allows one retry per five
-/// requests in the long run.
-const DEPOSIT_MILLIS: u64 = 200;
+/// The amount that a success adds to the retry budget, in thousandths of a retry.
+const DEPOSIT_MILLIS: u64 = 100;
 /// The cost of one retry, in thousandths of a retry.
 const RETRY_MILLIS: u64 = 1_000;
 /// The amount added to the retry budget every second, in thousandths of a retry. This equals ten retries per second.
@@ -165,17 +167,23 @@ impl Default for RetryBudget {
 }
 
 impl RetryBudget {
-    /// Adds a fifth of a retry to the budget. Call it once for each new call, but not for retries. A batch counts as
-    /// one, here and in `withdraw`.
+    /// Adds a tenth of a retry to the budget. Call it for each first attempt that succeeds. A batch counts as one, here
+    /// and in `withdraw`.
     pub fn deposit(&mut self) {
         self.add(DEPOSIT_MILLIS);
     }
 
+    /// Returns a retry that has succeeded to the budget.
+    pub(crate) fn refund(&mut self) {
+        self.add(RETRY_MILLIS);
+    }
+
     /// Takes one retry from the budget; returns false if none is left. `now` is the time since any fixed start.
     pub fn withdraw(&mut self, now: Duration) -> bool {
-        let waited = now.saturating_sub(self.last_drip).min(Duration::from_secs(3600));
+        // Both times are rounded, not their difference: frequent withdrawals would round all of it away.
+        let waited_millis = now.as_millis().saturating_sub(self.last_drip.as_millis()).min(3_600_000);
         self.last_drip = self.last_drip.max(now);
-        self.add(waited.as_millis() as u64 * DRIP_MILLIS_PER_SECOND / 1_000);
+        self.add(waited_millis as u64 * DRIP_MILLIS_PER_SECOND / 1_000);
         if self.millis_of_retries < RETRY_MILLIS {
             self.refused += 1;
             return false;
@@ -280,18 +288,25 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_budget_says_no_until_requests_or_time_fill_it() {
+    fn an_empty_budget_says_no_until_successes_or_time_fill_it() {
         let mut budget = RetryBudget::default();
         let now = Duration::from_secs(5);
         while budget.withdraw(now) {}
         assert_eq!((budget.retries_left(), budget.refused_total()), (0, 1));
-        for _ in 0..5 {
+        for _ in 0..10 {
             budget.deposit();
         }
         assert!(budget.withdraw(now));
         assert!(!budget.withdraw(now));
         assert!(budget.withdraw(now + Duration::from_millis(100)));
         assert!(!budget.withdraw(now + Duration::from_millis(100)));
+    }
+
+    #[test]
+    fn time_fills_the_budget_during_a_storm_of_retries() {
+        let mut budget = RetryBudget::default();
+        while budget.withdraw(Duration::ZERO) {}
+        assert_eq!((1..=10_000).filter(|step| budget.withdraw(Duration::from_micros(100 * step))).count(), 10);
     }
 
     #[test]

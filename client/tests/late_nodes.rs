@@ -62,7 +62,7 @@ async fn gets_prefer_the_own_rack_until_its_replica_is_silent() {
 }
 
 #[test]
-async fn all_reads_in_flight_survive_a_node_that_falls_silent_whatever_the_budget() {
+async fn all_reads_in_flight_survive_a_node_that_falls_silent_whatever_the_budget_for_hedges() {
     let (servers, client) = with_owner_first("default").await;
     servers[0].behave(Behaviour::Silent);
     let mut reads = JoinSet::new();

@@ -57,6 +57,8 @@ class Node:
     address: str
     connections: list[socket.socket] = field(default_factory=list)
     is_hung: bool = False
+    # The code and the delay with which it refuses all gets, puts and changes, if it does.
+    refusal: list[str] = field(default_factory=list)
     cluster: int = OWN_CLUSTER
 
 
@@ -172,17 +174,25 @@ class ScriptedCluster:
                     if not node.is_hung and (error := self.site.refusal(request.name, hello)):
                         connection.sendall(frame(ERROR, number, error))
                         continue
-                    behaviour = ["ignore"] if node.is_hung else self._behaviour(request.name)
+                    behaviour = self._behaviour(node, request.name)
                     self._reply(connection, request, number, behaviour)
                 if behaviour == ["stop-reading"]:
                     self.has_ended.wait()
 
-    def _behaviour(self, name: str) -> list[str]:
+    def _behaviour(self, node: Node, name: str) -> list[str]:
+        if node.is_hung:
+            return ["ignore"]
+        if node.refusal and name in ("GET", "PUT", "CHANGE"):
+            return ["refuse", *node.refusal]
         script = self.next.get(name)
         return script.pop(0) if script else self.always.get(name, ["normal"])
 
     def _reply(self, connection: socket.socket, request: Request, number: int, behaviour: list[str]) -> None:
         if behaviour[0] in ("ignore", "stop-reading"):
+            return
+        if behaviour[0] == "refuse" and request.name == "CHANGE":
+            # The normal reply would change the stored register.
+            connection.sendall(frame(DATA_REPLY, number, refusal(*behaviour[1:])))
             return
         if not (normal := self._normal(request, int(behaviour[1]) if behaviour[0] == "fits" else None)):
             return

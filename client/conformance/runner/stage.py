@@ -76,6 +76,9 @@ class Stage:
                 began = time.monotonic()
                 self._step(step)
                 require(time.monotonic() - began < EARLY, f"it took {time.monotonic() - began:.0f} s")
+            case ["repeat", count, *steps]:
+                for step in " ".join(steps).split(";") * int(count):
+                    self._step(step.split())
             case ["start", name, "many", count, *command]:
                 numbered = [[word.replace("#", str(number)) for word in command] for number in range(int(count))]
                 self._started[name] = [self._start(command) for command in numbered]
@@ -153,6 +156,8 @@ class Stage:
                 nodes.kill(int(node))
             case ["hang" | "resume" as verb, node]:
                 nodes.nodes[int(node)].is_hung = verb == "hang"
+            case ["refusing", node, *code]:
+                nodes.nodes[int(node)].refusal = code
             case ["leave", node]:
                 nodes.leave(int(node))
             case ["create", keyspace]:
@@ -197,8 +202,8 @@ class Stage:
                 nodes.nodes[int(node)] = nodes.listen(int(node))
             case ["received", name, count]:
                 received = len(self._requests(name))
-                is_enough = count.endswith("+") and received >= int(count[:-1])
-                require(is_enough or str(received) == count, f"the nodes have received {received}")
+                least, _, most = count.replace("+", f"..{received}").partition("..")
+                require(int(least) <= received <= int(most or least), f"the nodes have received {received}")
             case ["items", count]:
                 batches = [request.body[8 + 8 * request.body[2] :] for request in self._requests("BATCH_PUT")]
                 items = len(self._requests("PUT")) + sum(int.from_bytes(body[:4], "little") for body in batches)

@@ -22,7 +22,7 @@
 //!    succeed: the other nodes may be unreachable, or unable to tell whether the change is new.
 //! 2. No refusal is returned while another copy may take effect. The caller would report that nothing has changed, or
 //!    send the change with a new context, and the register could then apply it twice.
-//! 3. Each copy counts as an attempt of the retry policy.
+//! 3. Each copy counts as an attempt of the retry policy, and draws on the retry budget.
 
 use std::sync::Arc;
 
@@ -95,18 +95,13 @@ impl Candidates<'_> {
             let Some((index, ended)) = race.next(until).await else {
                 let now = Instant::now();
                 match self.next_target(latest.target, &race, now) {
-                    None => latest.check_at = now + self.patience.silent_after,
-                    Some(next) => {
-                        // Invariant 3. A copy for a silent node does not draw on the retry budget.
-                        let may_send = latest.is_retry_decided || pool.grant_free_retry(*attempt);
-                        if may_send {
-                            race.start(next, send(next));
-                            latest = LatestCopy::sent(next, now, deadline);
-                            *attempt += 1;
-                        } else {
-                            latest.check_at = deadline;
-                        }
+                    // Invariant 3.
+                    Some(next) if latest.is_retry_decided || pool.pay_copy(*attempt, self.class) => {
+                        race.start(next, send(next));
+                        latest = LatestCopy::sent(next, now, deadline);
+                        *attempt += 1;
                     }
+                    Some(_) | None => latest.check_at = now + self.patience.silent_after,
                 }
                 continue;
             };

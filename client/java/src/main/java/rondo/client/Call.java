@@ -35,8 +35,10 @@ final class Call {
     private int equalReplicas;
     /** True if no other node can make a change without the first. */
     private boolean hasOneReplica;
-    /** The retries up to this one are paid for. A call earns once, so each round of retries costs it once. */
+    /** The retries up to this one are paid for. Each round of attempts costs a call once, and earns once. */
     private int paidRetries;
+    /** The latest attempt whose success has earned for the budget. */
+    private int earnedAttempt;
     /** The number of operations that wait for the quota, and cannot have written. */
     private int heldBack;
 
@@ -112,7 +114,6 @@ final class Call {
     }
 
     private void begin(boolean mayWrite) {
-        cluster.retries.onCall();
         open = operations.size();
         validateSlice(new ArrayList<>(open), 0, mayWrite);
     }
@@ -296,6 +297,7 @@ final class Call {
             Operation operation = sent.get(i);
             Answer answer = reply.error() != null ? Answer.failed(reply.error()) : reply.value().get(i);
             if (answer.error() == null) {
+                earn(operation.attempts + copies);
                 succeed(operation, answer, reply.peer());
             } else {
                 retries = retries != null ? retries : new Retries(reply);
@@ -319,6 +321,13 @@ final class Call {
             cluster.gate.onEnded(generation, items, admitted, refusal);
         } else if (refusal != null) {
             cluster.gate.onUrgentRefusal(refusal);
+        }
+    }
+
+    private void earn(int attempt) {
+        if (!isUrgent && earnedAttempt < attempt) {
+            earnedAttempt = attempt;
+            cluster.retries.onSuccess(attempt);
         }
     }
 

@@ -85,7 +85,8 @@ final class ChangeRace {
         // The first copy may have waited for its connection.
         boolean isDue = copies > 1 || first.sentAt().isPresent() && dueAt(first.sentAt().getAsLong()) <= now;
         Peer next = isDue ? nextAnswering(first) : null;
-        if (next == null || open.stream().anyMatch(copy -> first.isAnswering(copy.race.peer()))) {
+        boolean isUseless = next == null || open.stream().anyMatch(copy -> first.isAnswering(copy.race.peer()));
+        if (isUseless || !isGranted && !request.isUrgent() && !cluster.retries.withdraw(now)) {
             checkAt(now + Math.min(cluster.hedging.silence(), dueAt(now) - now + Limits.MILLISECOND));
             return;
         }

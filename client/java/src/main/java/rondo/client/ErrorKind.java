@@ -6,7 +6,7 @@ import java.util.Locale;
 public enum ErrorKind {
     // The refusals are in the order of their codes on the wire.
     /** Too few replicas are reachable. */
-    NOT_ENOUGH_REPLICAS(Retry.FREE, "too few replicas are reachable; try later, or lower the consistency level"),
+    NOT_ENOUGH_REPLICAS(Retry.ELSEWHERE, "too few replicas are reachable; try later, or lower the consistency level"),
     /** The node is busy, or the user is over its quota. */
     BUSY(Retry.LATER, "the node is busy; try later"),
     /** The request timed out before any work was done. */
@@ -26,21 +26,21 @@ public enum ErrorKind {
     /** The key has too many siblings. */
     TOO_MANY_SIBLINGS(Retry.NEVER, "the key has too many siblings; merge them with update()"),
     /** The node's clock differs too much from its peers. */
-    CLOCK_SKEW(Retry.FREE, "the node's clock differs too much from its peers"),
+    CLOCK_SKEW(Retry.ELSEWHERE, "the node's clock differs too much from its peers"),
     /** The node's disk is failing. */
-    DISK_FAILED(Retry.FREE, "the node's disk is failing"),
+    DISK_FAILED(Retry.ELSEWHERE, "the node's disk is failing"),
     /** The node cannot read the stored bytes. */
-    UNREADABLE(Retry.FREE, "the node cannot read the stored bytes"),
+    UNREADABLE(Retry.ELSEWHERE, "the node cannot read the stored bytes"),
     /** The node is stopping. */
-    STOPPING(Retry.FREE, "the node is stopping"),
+    STOPPING(Retry.ELSEWHERE, "the node is stopping"),
     /** The node rejected the request as malformed. */
     BAD_REQUEST(Retry.NEVER, "the node rejected the request as malformed"),
     /** The reply is too large. */
     REPLY_FULL(Retry.LATER, "the reply is too large; use a smaller batch"),
     /** The node's disk is full: it accepts only deletes. */
-    DISK_FULL(Retry.FREE, "the node's disk is full: it accepts only deletes"),
+    DISK_FULL(Retry.ELSEWHERE, "the node's disk is full: it accepts only deletes"),
     /** The node and the client have different topologies. */
-    EPOCH_TOO_OLD(Retry.FREE, "the node and the client have different topologies"),
+    EPOCH_TOO_OLD(Retry.ELSEWHERE, "the node and the client have different topologies"),
     /** Replicas are down, and the space for their missed writes is full. */
     HINTS_FULL(Retry.LATER, "replicas are down, and the space for their missed writes is full; restart them"),
     /** Conditions and counters need a keyspace of registers. */
@@ -76,8 +76,8 @@ public enum ErrorKind {
     /** The client or the subscription was closed. */
     CLOSED(Retry.NEVER, null);
 
-    /** Whether a retry helps. The first one is immediate for ELSEWHERE, and for FREE also outside the budget. */
-    enum Retry { NEVER, LATER, ELSEWHERE, FREE }
+    /** Whether a retry helps. The first one is immediate for ELSEWHERE. */
+    enum Retry { NEVER, LATER, ELSEWHERE }
 
     final Retry retry;
     final String refusal;

@@ -99,7 +99,7 @@ final class Limits {
     static final long BACKOFF_FIRST = 10 * MILLISECOND;
     static final long BACKOFF_MAX = SECOND;
     /** The retry budget. Its capacity is large because a node's failure fails all requests in flight at once. */
-    static final int CALLS_PER_RETRY = 5;
+    static final int SUCCESSES_PER_RETRY = 10;
     static final int RETRIES_PER_SECOND = 10;
     static final int RETRIES_SAVED_MAX = 4096;
     static final int PAGE_KEYS = 1000;

@@ -32,6 +32,8 @@ final class Race<T> {
     /** The most informative failure so far. */
     private Reply<T> failure;
     private boolean isPaid;
+    /** The node of the latest hedge that the retry budget has paid for, or null. */
+    private Peer retried;
     private boolean hasSent;
     private boolean isFinished;
     /** The generation of the quota's window in which the request has passed the gate. */
@@ -117,9 +119,7 @@ final class Race<T> {
         }
         boolean isHopeless = !isRead() || entrants.stream().noneMatch(entrant -> isAnswering(entrant.connection.peer));
         int index = aim.stay().hasEnded ? -1 : untried(true);
-        boolean mayPay = !isPaid && entrants.size() == 1 && !cluster.gate.window.isActive(now);
-        if (index >= 0 && (isHopeless || mayPay && cluster.hedging.spend())) {
-            isPaid |= !isHopeless;
+        if (index >= 0 && (!isRead() || payHedge(aim.route().get(index), isHopeless, now))) {
             if (isRead()) {
                 cluster.report(listener -> listener.onHedge(aim.route().get(index).name));
             }
@@ -130,8 +130,23 @@ final class Race<T> {
             return;
         }
         checkAt = now + (isRead() ? pause : silence);
-        pause = Math.min(2 * pause, Limits.SILENT_AFTER / 2);
+        // With a fixed pause, the checks of a long backlog would take all the CPU of the client.
+        pause = Math.min(pause + pause / 2, Limits.TIMEOUT_MAX);
         proceed();
+    }
+
+    /** A hedge beside nodes that are all silent draws on the budget for retries, and any other on that for hedges. */
+    private boolean payHedge(Peer next, boolean isHopeless, long now) {
+        if (isHopeless) {
+            boolean hasBudget = cluster.retries.withdraw(now);
+            retried = hasBudget ? next : retried;
+            return hasBudget;
+        }
+        if (isPaid || entrants.size() > 1 || cluster.gate.window.isActive(now)) {
+            return false;
+        }
+        isPaid = cluster.hedging.spend();
+        return isPaid;
     }
 
     private void timeOut() {
@@ -210,6 +225,9 @@ final class Race<T> {
         }
         if (request.opcode() == Opcode.GET) {
             cluster.hedging.note(now() - entrant.sentAt);
+        }
+        if (entrant.connection.peer == retried) {
+            cluster.retries.onSuccess(2);
         }
         if (isPaid && entrants.get(0) != entrant) {
             cluster.hedging.refund();

@@ -103,7 +103,6 @@ record Requests<K, V>(Cluster cluster, Admission admission, Options options, Cod
             return new KeyPage<>(page, next);
         });
         return hooked("keys", new Pending<KeyPage<byte[]>, KeyPage<K>>(cluster, admission, call -> {
-            cluster.retries.onCall();
             // A cursor is the top 63 bits of a token.
             attempt(request, cursor << 1, null, 1, call);
         }, page -> new KeyPage<>(page.keys().stream().map(keys.decode()).toList(), page.next())));
@@ -165,6 +164,9 @@ record Requests<K, V>(Cluster cluster, Admission admission, Options options, Cod
         Supplier<Aim> aim = () -> cluster.aimAt(token, Aim.Preference.after(failedAt));
         Stay stay = cluster.stay;
         new PacedRead<>(cluster, request, aim, call::isDone, reply -> {
+            if (reply.error() == null) {
+                cluster.retries.onSuccess(attempt);
+            }
             // A rate refusal comes here only if there is no time for its delay.
             long delay = reply.error() == null || reply.error().isRateRefusal() || call.isDone()
                     ? RetryPolicy.NEVER

@@ -3,7 +3,12 @@ package rondo.client;
 import java.util.concurrent.ThreadLocalRandom;
 import rondo.client.ErrorKind.Retry;
 
-/** Decides on retries. A token bucket limits those of all calls, because retry storms prolong an overload. */
+/**
+ * Decides on retries. A token bucket limits those of all calls, because retry storms prolong an overload.
+ *
+ * <p>A retry that succeeds returns its token. So one node that fails all its requests does not empty the bucket,
+ * although it gets more than a tenth of them.
+ */
 final class RetryPolicy {
     static final long NEVER = -1;
 
@@ -24,15 +29,18 @@ final class RetryPolicy {
         return ThreadLocalRandom.current().nextLong(doubled(first, times, limit));
     }
 
-    void onCall() {
-        earn(1.0 / Limits.CALLS_PER_RETRY);
+    /** Credits the success of the attempt of this number. */
+    void onSuccess(int attempt) {
+        earn(attempt == 1 ? 1.0 / Limits.SUCCESSES_PER_RETRY : 1);
     }
 
     /** Returns the delay before the next attempt, or {@link #NEVER}. Attempts count from 1. */
     long delay(RondoException error, boolean isRepeatable, int attempt, long now, long deadline) {
         long delay = paidDelay(error, isRepeatable, attempt, now, deadline);
-        boolean isFree =
-                error.isRateRefusal() || error.awaitsPrimary() || error.kind().retry == Retry.FREE && attempt == 1;
+        // A stopping node refuses all its requests at once, which may be more than the budget holds. Load causes no
+        // such refusal.
+        boolean isMoved = error.kind() == ErrorKind.STOPPING && attempt == 1;
+        boolean isFree = isMoved || error.isRateRefusal() || error.awaitsPrimary();
         return delay == NEVER || isFree || withdraw(now) ? delay : NEVER;
     }
 
@@ -70,7 +78,8 @@ final class RetryPolicy {
         return left - shorter < Limits.LAST_RETRY_TIME_MIN ? NEVER : shorter;
     }
 
-    private boolean withdraw(long now) {
+    /** Takes one retry from the budget, or returns false if it is empty. */
+    boolean withdraw(long now) {
         earn((double) (now - filledAt) / Limits.SECOND * Limits.RETRIES_PER_SECOND);
         filledAt = now;
         boolean hasBudget = retries >= 1;
