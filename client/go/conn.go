@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -80,16 +81,20 @@ type reply struct {
 }
 
 // send queues a request, and may wait while the connection is full. After an error nothing was sent.
+//
+// The wait leaves a reserve for the answer. In a long queue each write would otherwise end as unknown.
 func (c *conn) send(ctx context.Context, r request, replies chan<- reply, mayWait bool) (uint32, *Error) {
-	for {
-		id, progress, err := c.trySend(r, replies)
+	now := time.Now()
+	sendBy := r.deadline.Add(-reserveOf(r.deadline.Sub(now)))
+	for ; now.Before(sendBy); now = time.Now() {
+		id, progress, err := c.trySend(r, replies, now)
 		if progress == nil {
 			return id, err
 		}
 		if !mayWait {
 			return 0, c.failure(ErrUnreachable, "the connection is full", nil)
 		}
-		timer := time.NewTimer(time.Until(r.deadline))
+		timer := time.NewTimer(sendBy.Sub(now))
 		select {
 		case <-progress:
 			timer.Stop()
@@ -99,12 +104,13 @@ func (c *conn) send(ctx context.Context, r request, replies chan<- reply, mayWai
 		case <-ctx.Done():
 		}
 		timer.Stop()
-		return 0, notSent(ctx)
+		break
 	}
+	return 0, notSent(ctx)
 }
 
 // trySend queues a request, unless it returns an error or a channel on which to wait for capacity.
-func (c *conn) trySend(r request, replies chan<- reply) (uint32, <-chan struct{}, *Error) {
+func (c *conn) trySend(r request, replies chan<- reply, now time.Time) (uint32, <-chan struct{}, *Error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil {
@@ -119,11 +125,11 @@ func (c *conn) trySend(r request, replies chan<- reply) (uint32, <-chan struct{}
 		}
 		return 0, c.progress, nil
 	}
-	return c.queue(r, replies), nil, nil
+	return c.queue(r, replies, now), nil, nil
 }
 
 // queue needs mu.
-func (c *conn) queue(r request, replies chan<- reply) uint32 {
+func (c *conn) queue(r request, replies chan<- reply, now time.Time) uint32 {
 	for isTaken := true; isTaken; {
 		c.lastID++
 		_, isTaken = c.unanswered[c.lastID]
@@ -136,8 +142,25 @@ func (c *conn) queue(r request, replies chan<- reply) uint32 {
 	}
 	c.out = appendFrame(c.out, r.op, c.lastID, max(uint32(c.clock.read(r.deadline)), 1), r.body)
 	c.unanswered[c.lastID] = unanswered{r.op, r.deadline, replies}
-	c.peer.health.onRequest(r.op, time.Now())
+	c.peer.health.onRequest(r.op, now)
 	return c.lastID
+}
+
+// withdraw removes a request that the writer has not taken yet, and returns whether it has.
+func (c *conn) withdraw(id uint32) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for at, end := 0, 0; at < len(c.out); at = end {
+		end = at + headerBytes + int(le.Uint32(c.out[at+4:]))
+		if le.Uint32(c.out[at+8:]) == id {
+			c.out = slices.Delete(c.out, at, end)
+			c.peer.health.onWithdrawn(c.unanswered[id].op)
+			delete(c.unanswered, id)
+			c.notifyProgress()
+			return true
+		}
+	}
+	return false
 }
 
 // abandon discards the reply to a request.
@@ -304,7 +327,7 @@ func (c *conn) checkLiveness(now time.Time) error {
 	}
 	if now.Sub(c.pingedAt) >= clockAgeMax {
 		c.pingedAt = now
-		c.queue(request{op: opPing, deadline: now.Add(connectTimeout)}, nil)
+		c.queue(request{op: opPing, deadline: now.Add(connectTimeout)}, nil, now)
 	}
 	return nil
 }

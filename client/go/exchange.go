@@ -285,6 +285,11 @@ func (r *race) timedOut(ctx context.Context, sent int) reply {
 		return r.failure
 	}
 	conn := r.entrants[sent].slot.conn
+	if len(r.entrants) == 1 && conn.withdraw(r.entrants[sent].id) {
+		r.entrants = slices.Delete(r.entrants, 0, 1)
+		r.fail(reply{err: notSent(ctx)})
+		return r.failure
+	}
 	r.fail(reply{conn: conn, err: conn.failure(ErrNoAnswer, "no reply", err.cause).withOutcomeUnknown(r.op.isWrite())})
 	return r.failure
 }

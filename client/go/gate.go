@@ -97,7 +97,7 @@ func (c *Client) passGate(
 	element := g.enqueue(w, rank, time.Now())
 	// In a long queue every request would be sent just before its deadline, and a write would end as unknown.
 	// The reserve follows from the whole timeout, because a share of the time left would shrink with each refusal.
-	passBy := deadline.Add(-min(gateReserveMax, deadline.Sub(began)/2))
+	passBy := deadline.Add(-reserveOf(deadline.Sub(began)))
 	timer := time.NewTimer(time.Until(passBy))
 	defer timer.Stop()
 	select {

@@ -74,9 +74,11 @@ func (h *health) onLoss(op opcode, probeAt time.Time) (wasUp bool) {
 
 // onWithdrawn forgets a request that has never left this process.
 func (h *health) onWithdrawn(op opcode) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.queue(op).head++
+	if q := h.queue(op); q != nil {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		q.head++
+	}
 }
 
 // takeProbe returns true once per reconnectInterval while the node is down.

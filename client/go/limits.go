@@ -118,7 +118,7 @@ const (
 const (
 	// Longest pause after a rate refusal. It is shorter than the time for which a node saves unused quota.
 	gatePauseMax = 100 * time.Millisecond
-	// The gate passes no request in this last part of its timeout, at most half. It outlasts a slow sync.
+	// A request that has waited is not sent in this last part of its time, at most half. It outlasts a slow sync.
 	gateReserveMax = time.Second
 	// The gate opens this long after the last rate refusal, which is more than the longest delay of one.
 	gateOpenAfter = 1500 * time.Millisecond

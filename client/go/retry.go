@@ -76,6 +76,9 @@ func fitDelay(delay, asked, left time.Duration) (time.Duration, bool) {
 	return delay, left-delay >= lastRetryTimeMin
 }
 
+// reserveOf returns the last part of a time that is kept for the answer to a request that has to wait in the client.
+func reserveOf(whole time.Duration) time.Duration { return min(gateReserveMax, whole/2) }
+
 // turn is the position of a request among its attempts, and at the gate.
 type turn struct {
 	// attempt counts from 1.

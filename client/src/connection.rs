@@ -3,6 +3,9 @@
 //! Callers queue requests. The task encodes all queued requests, sends them with one write, and delivers replies as
 //! they arrive. When the connection ends, all unanswered requests fail. A request that was never encoded certainly had
 //! no effect, so it gets a different error than a request in flight.
+//!
+//! A request that is still queued when only the reserve of its time is left is never sent. In a long queue each request
+//! would otherwise leave just before its deadline, and each write would end as unknown.
 
 mod ask;
 
@@ -10,6 +13,7 @@ use core::time::Duration;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rondo_wire::lateness::Awaited;
 use rondo_wire::limits::{PASSWORD_BYTES_MAX, USER_NAME_BYTES_MAX};
@@ -19,7 +23,7 @@ use rondo_wire::now;
 use rondo_wire::watch::FollowerQuery;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::channel::Channel;
 use crate::dial::{SharedLookUp, first_success};
@@ -31,6 +35,7 @@ use crate::limits::{
 use crate::login::Login;
 use crate::metrics::{ClientMetrics, OpenConnection};
 use crate::node_health::{NodeHealth, Outstanding};
+use crate::retry::reserve_of;
 use crate::routing::{Routing, Target};
 use crate::session::{Answer, AnyAnswer, NotEncoded, Session, SessionError, WatchReply};
 use crate::sockets::{SocketPermit, SocketPurpose, is_shortage};
@@ -42,6 +47,9 @@ pub(crate) use ask::Ask;
 struct Command {
     ask: Ask,
     waiter: Waiter,
+    send_by: Instant,
+    /// Set by the task when it sends the request, or by the caller when it withdraws it. The first of them decides.
+    is_decided: Arc<AtomicBool>,
     /// The share of a large request in the bytes of the queue.
     _bytes: Option<OwnedSemaphorePermit>,
 }
@@ -108,23 +116,30 @@ impl Connection {
 
     async fn ask_any(&self, ask: Ask, deadline: Instant) -> Result<AnyAnswer, Error> {
         let asked_at = Instant::now();
-        let (reply, answer) = oneshot::channel();
+        let send_by = deadline - reserve_of(deadline.saturating_duration_since(asked_at));
+        let ((reply, mut answer), is_decided) = (oneshot::channel(), Arc::new(AtomicBool::new(false)));
         let enqueue = async {
             let bytes = ask.bytes().min(QUEUED_BYTES_PER_CONNECTION_MAX);
             let _bytes = match SMALL_REQUEST_BYTES_MAX < bytes {
                 true => Arc::clone(&self.queue_bytes).acquire_many_owned(bytes as u32).await.ok(),
                 false => None,
             };
-            self.commands
-                .send(Command { waiter: Waiter { deadline, awaited: ask.awaited(), reply }, ask, _bytes })
-                .await
+            let waiter = Waiter { deadline, awaited: ask.awaited(), reply };
+            self.commands.send(Command { ask, waiter, send_by, is_decided: Arc::clone(&is_decided), _bytes }).await
         };
-        match tokio::time::timeout_at(deadline, enqueue).await {
+        match timeout_at(send_by, enqueue).await {
             Err(_) => return Err(Error::NotSent),
             Ok(Err(_)) => return Err(unreachable(&self.address, "the connection is closed")),
             Ok(Ok(())) => {}
         }
-        match tokio::time::timeout_at(deadline + ANSWER_GRACE, answer).await {
+        let mut answered = timeout_at(send_by, &mut answer).await;
+        if answered.is_err() {
+            if !is_decided.swap(true, Ordering::Relaxed) {
+                return Err(Error::NotSent);
+            }
+            answered = timeout_at(deadline + ANSWER_GRACE, answer).await;
+        }
+        match answered {
             Err(_) => Err(Error::NoAnswer { address: self.address.clone(), waited: asked_at.elapsed() }),
             // The connection's task dropped the reply channel. This happens only when the tokio runtime shuts down.
             Ok(Err(_)) => Err(lost(&self.address, "the client was shut down")),
@@ -334,7 +349,8 @@ impl Task {
     async fn converse(&mut self) -> Result<(), Error> {
         let mut look_for_silence = tokio::time::interval(SILENCE_MAX / 4);
         loop {
-            let may_take = self.link.session.has_room() && self.link.out.len() < WRITE_BYTES_MAX;
+            // While the socket is full, requests stay in the queue, from which they can be withdrawn.
+            let may_take = self.link.session.has_room() && !self.link.has_unsent();
             tokio::select! {
                 command = self.queue.recv(), if may_take => match command {
                     Some(command) => self.take(command)?,
@@ -370,8 +386,9 @@ impl Task {
         self.write()
     }
 
-    fn encode(&mut self, Command { ask, waiter, .. }: Command, now: Instant) {
-        if waiter.reply.is_closed() {
+    fn encode(&mut self, Command { ask, waiter, send_by, is_decided, .. }: Command, now: Instant) {
+        if waiter.reply.is_closed() || send_by < now || is_decided.swap(true, Ordering::Relaxed) {
+            let _ = waiter.reply.send(Err(Error::NotSent));
             return;
         }
         self.latest_deadline = self.latest_deadline.max(waiter.deadline);

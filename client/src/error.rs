@@ -53,7 +53,7 @@ pub enum Error {
         /// Why the connection to it failed.
         reason: Arc<str>,
     },
-    /// The timeout passed before the request could be sent; nothing happened.
+    /// The request could not be sent with enough time for an answer; nothing happened.
     #[error("the request timed out in the client's queue; nothing was sent")]
     NotSent,
     /// The server violated the protocol. The connection is closed.

@@ -29,8 +29,9 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::error::Error;
-use crate::limits::{GATE_BATCH_ITEMS_MIN, GATE_OPENS_AFTER, GATE_PAUSE_MAX, GATE_RESERVE_MAX};
+use crate::limits::{GATE_BATCH_ITEMS_MIN, GATE_OPENS_AFTER, GATE_PAUSE_MAX};
 use crate::mutex::lock;
+use crate::retry::reserve_of;
 
 #[derive(Debug)]
 pub(crate) struct Gate {
@@ -123,7 +124,7 @@ impl Gate {
             return Ok(Pass { gate: self, generation, items: 0 });
         }
         Box::pin(async move {
-            let pass_by = deadline - GATE_RESERVE_MAX.min(timeout / 2);
+            let pass_by = deadline - reserve_of(timeout);
             match timeout_at(pass_by, self.wait(items, rank)).await {
                 Ok(pass) if Instant::now() < pass_by => return Ok(pass),
                 Ok(_) | Err(_) => {}

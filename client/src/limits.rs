@@ -104,8 +104,8 @@ pub const ATTEMPTS_MAX: usize = 16;
 pub const LAST_RETRY_TIME_MIN: Duration = Duration::from_millis(100);
 /// Longest pause of all requests after a rate refusal. The refusal's delay may be longer, but holds for one shard only.
 pub const GATE_PAUSE_MAX: Duration = Duration::from_millis(100);
-/// The last part of a call's timeout, at most half, in which a client at its quota sends no request of that call. It
-/// outlasts a slow sync, so that a write that has waited does not end as unknown.
+/// The last part of a call's timeout, at most half, in which no request is sent that has waited: at the gate, for a
+/// full connection, or after a conflict. It outlasts a slow sync, so that such a write does not end as unknown.
 pub const GATE_RESERVE_MAX: Duration = Duration::from_secs(1);
 /// Fewest operations of a batch that are sent together while the client limits its requests. It is about what a quota
 /// of 50 a second admits in the shortest pause, so a refusal wastes little.

@@ -11,7 +11,7 @@ use std::hash::{BuildHasher, RandomState};
 use rondo_wire::message::reply::Refusal;
 
 use crate::error::{Changed, Error};
-use crate::limits::{ATTEMPTS_MAX, LAST_RETRY_TIME_MIN};
+use crate::limits::{ATTEMPTS_MAX, GATE_RESERVE_MAX, LAST_RETRY_TIME_MIN};
 
 /// Exponential backoff between attempts, and the maximum number of attempts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -75,6 +75,11 @@ pub(crate) fn fit_delay(delay: Duration, error: &Error, left: Duration) -> Optio
         return Some(delay);
     }
     Some(asked_delay(error).max(left / 2)).filter(|delay| LAST_RETRY_TIME_MIN <= left.saturating_sub(*delay))
+}
+
+/// The last part of `time` that is kept for the answer to a request that has to wait in the client.
+pub(crate) fn reserve_of(time: Duration) -> Duration {
+    GATE_RESERVE_MAX.min(time / 2)
 }
 
 /// The delay that the node has asked for, or zero.

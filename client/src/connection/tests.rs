@@ -1,4 +1,4 @@
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::AtomicUsize;
 
 use bytes::Bytes;
 use rondo_fake_server::{Behaviour, FakeServer};
@@ -53,7 +53,7 @@ impl Drop for CountedValue {
 }
 
 #[test]
-async fn requests_that_have_timed_out_in_a_stuck_queue_are_bounded_in_bytes() {
+async fn requests_that_have_timed_out_in_a_stuck_queue_are_not_sent_and_bounded_in_bytes() {
     const VALUE_BYTES: usize = 1_000_000;
     let ((commands, _stuck), alive) = (mpsc::channel(QUEUED_PER_CONNECTION_MAX), Arc::new(AtomicUsize::new(0)));
     let queue_bytes = Arc::new(Semaphore::new(QUEUED_BYTES_PER_CONNECTION_MAX));
@@ -69,5 +69,5 @@ async fn requests_that_have_timed_out_in_a_stuck_queue_are_bounded_in_bytes() {
     }
     let unsent = puts.join_all().await.iter().filter(|put| matches!(put, Err(Error::NotSent))).count();
     let queued = alive.load(Ordering::SeqCst);
-    assert!(queued <= QUEUED_BYTES_PER_CONNECTION_MAX / VALUE_BYTES && queued + unsent == 40, "{queued} {unsent}");
+    assert!(queued <= QUEUED_BYTES_PER_CONNECTION_MAX / VALUE_BYTES && unsent == 40, "{queued} {unsent}");
 }

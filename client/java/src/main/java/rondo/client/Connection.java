@@ -50,6 +50,8 @@ final class Connection implements EventLoop.Handler {
     private boolean wasOpened;
     private int lastId;
     private boolean isFlushDue;
+    /** True while the socket is full. Further requests then wait outside the buffer, where they can be withdrawn. */
+    private boolean isBlocked;
     private long heardAt;
     /** When the last reply other than a pong has arrived. */
     private long usedAt;
@@ -133,7 +135,8 @@ final class Connection implements EventLoop.Handler {
     }
 
     boolean canSend() {
-        return isOpen() && unanswered.size() < limits.unanswered() && out.size < Limits.UNWRITTEN_BYTES_MAX;
+        return isOpen() && !isBlocked && unanswered.size() < limits.unanswered()
+                && out.size < Limits.UNWRITTEN_BYTES_MAX;
     }
 
     int load() {
@@ -237,6 +240,7 @@ final class Connection implements EventLoop.Handler {
             isFull = false;
         }
         out.discard(at);
+        isBlocked = isFull;
         key.interestOps(SelectionKey.OP_READ | (isFull ? SelectionKey.OP_WRITE : 0));
         wakeWaiting();
     }

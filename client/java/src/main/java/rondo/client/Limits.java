@@ -127,7 +127,7 @@ final class Limits {
     static final long RATE_DELAY_MAX = SECOND;
     /** Longest pause of all calls. A longer delay may be due only to the size of the refused request. */
     static final long QUOTA_PAUSE_MAX = 100 * MILLISECOND;
-    /** The gate passes no request in this last part of its timeout, at most half. It outlasts a slow sync. */
+    /** A request that has waited is not sent in this last part of its time, at most half. It outlasts a slow sync. */
     static final long QUOTA_RESERVE_MAX = 1000 * MILLISECOND;
     /** The client paces itself for this long after a rate refusal. It exceeds the longest delay. */
     static final long QUOTA_MEMORY = 1500 * MILLISECOND;

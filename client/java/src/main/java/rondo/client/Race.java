@@ -43,9 +43,12 @@ final class Race<T> {
         final Connection connection;
         Connection.Unanswered<T> sent;
         long sentAt;
+        /** A wait for a full connection leaves a reserve. In a long queue each write would otherwise end as unknown. */
+        long sendBy;
 
         Entrant(Connection connection) {
             this.connection = connection;
+            this.sendBy = request.deadline();
         }
 
         /** The connection can take the request, or has failed, or its stay has ended. */
@@ -178,6 +181,7 @@ final class Race<T> {
         if (entrant.connection.error != null || entrant.connection.canSend()) {
             send(entrant);
         } else {
+            entrant.sendBy -= connection.isOpen() ? RetryPolicy.reserveOf(request.deadline() - now()) : 0;
             entrant.connection.subscribe(entrant);
         }
     }
@@ -195,7 +199,7 @@ final class Race<T> {
             boolean isPlain = kind == ErrorKind.REJECTED || kind == ErrorKind.UNREACHABLE || kind == ErrorKind.CLOSED;
             RondoException error = connection.error;
             fail(null, isPlain ? error : new RondoException(ErrorKind.UNREACHABLE, "cannot send", error));
-        } else if (request.deadline() <= now() || isCancelled.getAsBoolean()) {
+        } else if (entrant.sendBy <= now() || isCancelled.getAsBoolean()) {
             fail(null, new RondoException(ErrorKind.NOT_SENT, "the request timed out before it was sent"));
         } else if (!hasSent && request.isPaced() && generation != cluster.gate.window.generation) {
             finish(new Reply<>(null, null, QuotaGate.RECALLED));

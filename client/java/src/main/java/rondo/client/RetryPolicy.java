@@ -29,6 +29,11 @@ final class RetryPolicy {
         return ThreadLocalRandom.current().nextLong(doubled(first, times, limit));
     }
 
+    /** The last part of a time that is kept for the answer to a request that has to wait in the client. */
+    static long reserveOf(long time) {
+        return Math.min(Limits.QUOTA_RESERVE_MAX, time / 2);
+    }
+
     /** Credits the success of the attempt of this number. */
     void onSuccess(int attempt) {
         earn(attempt == 1 ? 1.0 / Limits.SUCCESSES_PER_RETRY : 1);
