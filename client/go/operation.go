@@ -49,6 +49,8 @@ type call struct {
 	keyspace string
 	options
 	began, deadline time.Time
+	// reserve is the last part of the time in which a write that has changed nothing is not retried.
+	reserve time.Duration
 	// isAwaited keeps the end of the context from abandoning an attempt. It only prevents further ones.
 	isAwaited bool
 	rank      priority
@@ -187,6 +189,9 @@ func (c *call) settle(ctx context.Context, o *operation, a answer, terms *retryT
 	}
 	if a.err.Kind == ErrNotRemembered && o.op == opChange && !isDoubtful {
 		return 0, terms.attempt < c.client.attempts && c.readVersion(ctx, o)
+	}
+	if c.reserve > 0 && !isDoubtful && !a.err.outcomeUnknown {
+		terms.deadline = c.deadline.Add(-c.reserve)
 	}
 	return c.client.retryAfter(ctx, a.err, terms)
 }

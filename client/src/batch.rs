@@ -183,7 +183,9 @@ async fn attempt_all(
                     Err(error) => {
                         let is_once = matches!(request, DataRequest::Change { .. });
                         let is_repeatable = options.is_repeatable || is_read || is_once;
-                        if let Some(after) = pool.retry_delay(error, is_repeatable, chunk.attempt, deadline)
+                        let is_certain = !was_doubtful && error.changed() == Changed::Nothing;
+                        let retry_by = if is_certain { deadline - options.reserve } else { deadline };
+                        if let Some(after) = pool.retry_delay(error, is_repeatable, chunk.attempt, retry_by)
                             && pool.pay_retry(error, chunk.attempt, class, &mut is_paid)
                         {
                             longest = longest.max(after);

@@ -37,6 +37,8 @@ pub struct Options {
     /// How many of the key's nodes the first attempt skips.
     pub(crate) skipped_nodes: usize,
     pub(crate) class: RequestClass,
+    /// The last part of the timeout in which a request that has changed nothing is not retried.
+    pub(crate) reserve: Duration,
     pub(crate) sent_frames: Option<SentFrames>,
 }
 
@@ -65,6 +67,7 @@ impl Default for Options {
             is_backdated: false,
             skipped_nodes: 0,
             class: RequestClass::Ordinary,
+            reserve: Duration::ZERO,
             sent_frames: None,
         }
     }

@@ -9,6 +9,11 @@
 //!  ▲                          ╰─► register: change if the version is unchanged ──► done
 //!  ╰──────────────────────────────────────── it has changed ◄──╯
 //! ```
+//!
+//! After a conflict, no change is sent in the reserve of the timeout. A contended update then ends as refused, and not
+//! with a last change whose answer comes too late.
+
+use core::time::Duration;
 
 use bytes::Bytes;
 use rondo_wire::message::reply::Refusal;
@@ -21,7 +26,7 @@ use crate::error::Error;
 use crate::limits::{CONFLICT_BACKOFF_FIRST, CONFLICT_BACKOFF_MAX};
 use crate::options::Options;
 use crate::outcome::{Change, Get};
-use crate::retry::Backoff;
+use crate::retry::{Backoff, reserve_of};
 
 /// An update in progress, for callers that cannot pass a closure to [`Client::update`]. See [`Client::begin_update`].
 #[derive(Debug)]
@@ -30,11 +35,21 @@ pub struct Update {
     key: Bytes,
     options: Options,
     is_register: bool,
-    deadline: Instant,
-    backoff: Backoff,
+    time: UpdateTime,
     /// The result of the last read, without duplicate values.
     found: Get,
 }
+
+/// Divides the timeout of an update among its reads, writes and pauses.
+#[derive(Debug)]
+struct UpdateTime {
+    deadline: Instant,
+    reserve: Duration,
+    has_conflict: bool,
+    backoff: Backoff,
+}
+
+const CONTENDED: Error = Error::Refused { refusal: Refusal::Busy, retry_after: None };
 
 impl Client {
     /// Reads a key, passes its values to `function`, and writes the result. `None` deletes the key. Returns the result
@@ -63,8 +78,8 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Rejected`] in a last-write-wins keyspace, where a concurrent write would be lost. [`Refusal::Busy`] if
-    /// other clients keep changing a register until the timeout. Otherwise see [`Error`]; [`Error::changed`] tells
-    /// whether the write may have happened.
+    /// other clients keep changing a register until the last second of the timeout. Otherwise see [`Error`];
+    /// [`Error::changed`] tells whether the write may have happened.
     pub async fn update<V: Into<Bytes>>(
         &self,
         key: impl AsRef<[u8]>,
@@ -86,7 +101,7 @@ impl Client {
     /// As [`Client::update`]. Nothing has changed.
     pub async fn begin_update(&self, key: impl AsRef<[u8]>, options: &Options) -> Result<Update, Error> {
         options.check().map_err(Error::BadInput)?;
-        let deadline = Instant::now() + options.timeout;
+        let time = UpdateTime::new(options.timeout);
         let policy = self.keyspace(options).await?.policy;
         if policy == ConflictPolicy::Lww {
             let reason = "an update could lose a concurrent write, because the last write wins in this keyspace; use a \
@@ -97,13 +112,12 @@ impl Client {
         // as two siblings.
         let options = options.clone().max_staleness(Default::default()).repeatable(true);
         Ok(Update {
-            found: self.distinct_values(key.as_ref(), &within(&options, deadline)?).await?,
+            found: self.distinct_values(key.as_ref(), &time.of_read(&options)?).await?,
             client: self.clone(),
             key: Bytes::copy_from_slice(key.as_ref()),
             options,
             is_register: policy == ConflictPolicy::Register,
-            deadline,
-            backoff: Backoff::new(CONFLICT_BACKOFF_FIRST, CONFLICT_BACKOFF_MAX),
+            time,
         })
     }
 
@@ -116,10 +130,9 @@ impl Client {
         options: &Options,
     ) -> Result<Change, Error> {
         options.check().map_err(Error::BadInput)?;
-        let (deadline, options) = (Instant::now() + options.timeout, options.clone().max_staleness(Default::default()));
-        let mut backoff = Backoff::new(CONFLICT_BACKOFF_FIRST, CONFLICT_BACKOFF_MAX);
+        let (mut time, options) = (UpdateTime::new(options.timeout), options.clone().max_staleness(Duration::ZERO));
         loop {
-            let found = self.distinct_values(key, &within(&options, deadline)?).await?;
+            let found = self.distinct_values(key, &time.of_read(&options)?).await?;
             // Only registers take conditions, and they have no siblings.
             if 1 < found.values.len() {
                 return Err(Error::Refused { refusal: Refusal::OtherPolicy, retry_after: None });
@@ -128,7 +141,7 @@ impl Client {
                 let Get { values, context, receipt, .. } = found;
                 return Ok(Change { is_made: false, value: values.into_iter().next(), context, receipt });
             }
-            let (put, mut writes) = (Action::Put(value.clone()), within(&options, deadline)?.replacing(&found));
+            let (put, mut writes) = (Action::Put(value.clone()), time.of_write(&options)?.replacing(&found));
             // If the caller's version is still current, it is the one that was read.
             if condition == Condition::Unchanged {
                 writes.context = options.context.clone();
@@ -138,7 +151,7 @@ impl Client {
             if change.is_made {
                 return Ok(change);
             }
-            sleep_until(deadline.min(Instant::now() + backoff.next_delay())).await;
+            time.pause_after_conflict().await?;
         }
     }
 
@@ -167,7 +180,7 @@ impl Update {
     /// As [`Client::update`].
     pub async fn commit(&mut self, value: Option<Bytes>) -> Result<bool, Error> {
         let keeps_expiry = self.options.keeps_expiry && value.is_some();
-        let options = within(&self.options, self.deadline)?.keep_expiry(keeps_expiry).replacing(&self.found);
+        let options = self.time.of_write(&self.options)?.keep_expiry(keeps_expiry).replacing(&self.found);
         let action = match value {
             // The read found no value, so there is nothing to delete. Do not send the delete: without a causal context,
             // it would remove values written since the read.
@@ -180,20 +193,41 @@ impl Update {
         if self.client.send_change(self.key.clone(), unchanged(&self.found), action, &options).await?.is_made {
             return Ok(true);
         }
-        sleep_until(self.deadline.min(Instant::now() + self.backoff.next_delay())).await;
-        self.found = self.client.distinct_values(&self.key, &within(&self.options, self.deadline)?).await?;
+        self.time.pause_after_conflict().await?;
+        self.found = self.client.distinct_values(&self.key, &self.time.of_read(&self.options)?).await?;
         Ok(false)
+    }
+}
+
+impl UpdateTime {
+    fn new(timeout: Duration) -> UpdateTime {
+        let backoff = Backoff::new(CONFLICT_BACKOFF_FIRST, CONFLICT_BACKOFF_MAX);
+        UpdateTime { deadline: Instant::now() + timeout, reserve: reserve_of(timeout), has_conflict: false, backoff }
+    }
+
+    /// Returns `options` with the time that is left.
+    fn of_read(&self, options: &Options) -> Result<Options, Error> {
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        if left.is_zero() { Err(CONTENDED) } else { Ok(options.clone().timeout(left)) }
+    }
+
+    fn of_write(&self, options: &Options) -> Result<Options, Error> {
+        let options = Options { reserve: self.reserve, ..self.of_read(options)? };
+        if self.has_conflict && options.timeout < self.reserve { Err(CONTENDED) } else { Ok(options) }
+    }
+
+    async fn pause_after_conflict(&mut self) -> Result<(), Error> {
+        self.has_conflict = true;
+        let until = Instant::now() + self.backoff.next_delay();
+        if self.deadline <= until + self.reserve {
+            return Err(CONTENDED);
+        }
+        sleep_until(until).await;
+        Ok(())
     }
 }
 
 /// The condition that a register is still as it was `found`.
 fn unchanged(found: &Get) -> Condition {
     if found.is_found() { Condition::Unchanged } else { Condition::Absent }
-}
-
-/// Returns `options` with the time that is left until `deadline`.
-fn within(options: &Options, deadline: Instant) -> Result<Options, Error> {
-    let left = deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
-    let left = left.ok_or(Error::Refused { refusal: Refusal::Busy, retry_after: None })?;
-    Ok(options.clone().timeout(left))
 }

@@ -230,9 +230,11 @@ class Stage:
                 expiry = body[2], int.from_bytes(body[8:16], "little")
                 require(expiry == (int(kind), int(millis)), f"its kind and its milliseconds were {expiry}")
             case ["deadline", name, millis]:
-                request = self._requests(name)[-1]
-                left = (int.from_bytes(request.body[4:8], "little") - request.clock) % 2**32
+                left = time_left(self._requests(name)[-1])
                 require(int(millis) // 2 < left <= int(millis) + 1, f"the deadline was {left} ms ahead")
+            case ["leaves", name, millis]:
+                left = min(map(time_left, self._requests(name)))
+                require(int(millis) <= left, f"a deadline was only {left} ms ahead")
             case ["connections", least, most]:
                 check_connections([sum(connections_by_node(nodes))], int(least), int(most))
             case ["connections", "of", "each", "node", least, most]:
@@ -349,3 +351,8 @@ class Stage:
 
     def _requests(self, name: str) -> list[Request]:
         return [request for request in self._nodes().requests if request.name == name]
+
+
+def time_left(request: Request) -> int:
+    """The milliseconds from the arrival of a request to its deadline, which are negative if that has passed."""
+    return (int.from_bytes(request.body[4:8], "little") - request.clock + 2**31) % 2**32 - 2**31

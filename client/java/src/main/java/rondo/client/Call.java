@@ -380,9 +380,10 @@ final class Call {
             }
             boolean isRepeatable = isChange || options.isRepeatable();
             boolean isPaid = isUrgent || operation.attempts <= paidRetries;
+            long retryBy = operation.isDoubtful() ? deadline : deadline - operation.reserve;
             long delay = owner.isDone()
                     ? RetryPolicy.NEVER
-                    : cluster.retryDelay(error, isRepeatable, operation.attempts, deadline, isPaid);
+                    : cluster.retryDelay(error, isRepeatable, operation.attempts, retryBy, isPaid);
             if (delay == RetryPolicy.NEVER) {
                 end(operation, operation.result);
             } else if (error.isRateRefusal() && !isUrgent) {

@@ -36,6 +36,8 @@ final class Operation {
     int attempts;
     Peer failedAt;
     int skipped;
+    /** The last part of the timeout in which the operation is not retried if it has changed nothing. */
+    long reserve;
     /** That of the most informative attempt so far. */
     Answer result;
 

@@ -13,6 +13,9 @@ import rondo.client.Topology.KeyspaceInfo;
  * A read-modify-write that loses no concurrent write. Siblings are replaced with the version of the read. A register is
  * written only if it is unchanged, and otherwise read again.
  *
+ * <p>After a conflict, no change is sent in the reserve of the timeout. A contended update then ends as refused, and
+ * not with a last change whose answer comes too late.
+ *
  * @param <R> the type of the result
  */
 final class Update<R> implements Task<R> {
@@ -21,6 +24,7 @@ final class Update<R> implements Task<R> {
     private final Consumer<KeyspaceInfo> check;
     private final Function<Answer, Step<R>> decide;
     private final long deadline;
+    private final long reserve;
     private boolean isRegister;
     private int conflicts;
 
@@ -40,6 +44,7 @@ final class Update<R> implements Task<R> {
         this.check = check;
         this.decide = decide;
         this.deadline = requests.deadline();
+        this.reserve = RetryPolicy.reserveOf(requests.options().timeout());
     }
 
     static <K, V> Update<Optional<V>> merging(Requests<K, V> requests, K name, Function<List<V>, Optional<V>> merge) {
@@ -145,18 +150,27 @@ final class Update<R> implements Task<R> {
             return new Pending<Answer, R>(
                     requests.cluster(), Admission.CONTINUED, future -> future.complete(read), step.result);
         }
+        if (conflicts > 0) {
+            requireTimeAt(EventLoop.now());
+        }
+        Operation write = step.write.apply(isRegister);
+        write.reserve = reserve;
         return requests.with(requests.options().replacing(read))
-                .one(step.write.apply(isRegister), deadline, step.result.compose(Answer::orThrow));
+                .one(write, deadline, step.result.compose(Answer::orThrow));
     }
 
     private Pending<?, Void> pause() {
         long until = EventLoop.now()
                 + RetryPolicy.jittered(Limits.CONFLICT_BACKOFF_FIRST, conflicts++, Limits.CONFLICT_BACKOFF_MAX);
-        if (until >= deadline) {
-            throw new RondoException(ErrorKind.BUSY, "other clients keep changing the key");
-        }
+        requireTimeAt(until);
         Cluster cluster = requests.cluster();
         return new Pending<Void, Void>(cluster, Admission.CONTINUED,
                 future -> cluster.loop.schedule(until, () -> future.complete(null)), none -> none);
+    }
+
+    private void requireTimeAt(long time) {
+        if (deadline - reserve <= time) {
+            throw new RondoException(ErrorKind.BUSY, "other clients keep changing the key");
+        }
     }
 }
