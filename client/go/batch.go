@@ -61,7 +61,13 @@ func (k *Keyspace) Batch(ctx context.Context, ops []Op, options ...Option) ([]Re
 func (c *call) batch(ctx context.Context, ops []Op) ([]Result, error) {
 	all := make([]operation, len(ops))
 	var prepared []*operation
-	var keyspaceErr *Error
+	// sharedErr fails all further operations.
+	var sharedErr *Error
+	if c.client.backlog.admit(c.began) {
+		defer c.client.backlog.leave()
+	} else {
+		sharedErr = errBacklog()
+	}
 	for i, op := range ops {
 		o := &all[i]
 		*o = operation{op: op.op, key: op.key, value: op.value, version: op.version}
@@ -69,16 +75,19 @@ func (c *call) batch(ctx context.Context, ops []Op) ([]Result, error) {
 			return nil, failure(ErrBadInput, "operation %d is empty: use GetOp, PutOp or DeleteOp", i)
 		}
 		// The look-up of an unknown keyspace is a request, so it is not repeated for each operation.
-		if o.result.err = keyspaceErr; keyspaceErr != nil {
+		if o.result.err = sharedErr; sharedErr != nil {
 			continue
 		}
 		if o.result.err = c.prepare(ctx, o); o.result.err == nil && !o.skip() {
 			prepared = append(prepared, o)
 		} else if o.result.err != nil && o.result.err.Kind != ErrBadInput {
-			keyspaceErr = o.result.err
+			sharedErr = o.result.err
 		}
 	}
 	c.runFrames(ctx, prepared)
+	if slices.ContainsFunc(prepared, func(o *operation) bool { return o.result.err == nil }) {
+		c.onSuccess()
+	}
 	for _, o := range prepared {
 		c.release(ctx, o)
 	}

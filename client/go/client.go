@@ -33,6 +33,7 @@ type Client struct {
 	topology    atomic.Pointer[topology]
 	limits      atomic.Pointer[nodeLimits]
 	budget      retryBudget
+	backlog     backlog
 	sockets     socketBudget
 	gate        gate
 	hedging     hedgePolicy

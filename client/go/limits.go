@@ -127,6 +127,22 @@ const (
 	pacedItemsMin = 4
 )
 
+// The limit of calls in an overload.
+const (
+	// Calls in progress that are no backlog, however slow they are. No limit is lower.
+	backlogCallsMin = 64
+	// A call that succeeds sooner shows that the client has no backlog. It is well above the objective of 10 ms.
+	backlogLatencyMin = 25 * time.Millisecond
+	// The least time of a step of growth. An overload must last for four of them before it fails a call. Just after a
+	// limit it is shorter, so that a lasting overload builds no long queue again.
+	backlogStep      = 250 * time.Millisecond
+	backlogStepAgain = 50 * time.Millisecond
+	// The limit admits the calls that succeed in this time. It covers the round trips of a busy cluster.
+	backlogTime = 100 * time.Millisecond
+	// How long a limit lasts once the backlog has drained, and the least time for which a step is remembered.
+	backlogMemory = time.Second
+)
+
 // Hedging and late nodes, as in "Rules for clients" of docs/spec/wire.md.
 const (
 	hedgeDelayMin      = 2 * time.Millisecond

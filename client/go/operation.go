@@ -72,14 +72,33 @@ func (k *Keyspace) begin(ctx context.Context, more []Option) call {
 // perform runs one operation until it has succeeded, has failed for good, or has timed out.
 func (c *call) perform(ctx context.Context, o operation) answer {
 	name := o.name()
+	if c.rank == fresh {
+		if !c.client.backlog.admit(c.began) {
+			o.result.err = errBacklog()
+			c.report(name, &o)
+			return o.result
+		}
+		defer c.client.backlog.leave()
+	}
 	if o.result.err = c.prepare(ctx, &o); o.result.err == nil && !o.skip() {
 		buffer := scratch.Get().(*[]byte)
 		*buffer = c.repeat(ctx, &o, *buffer)
 		putScratch(buffer)
 		c.release(ctx, &o)
+		if o.result.err == nil {
+			c.onSuccess()
+		}
 	}
 	c.report(name, &o)
 	return o.result
+}
+
+// onSuccess informs the backlog, unless calls wait for their quota. Those fail only for lack of time.
+func (c *call) onSuccess() {
+	if !c.client.gate.isActive.Load() {
+		latency := time.Since(c.began)
+		c.client.backlog.onSuccess(latency, c.deadline.Sub(c.began), c.began.Add(latency))
+	}
 }
 
 // repeat makes the attempts of an operation. It returns the buffer, which may have grown.

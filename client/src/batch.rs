@@ -84,6 +84,14 @@ pub(crate) async fn perform(
     let began_at = Instant::now();
     let deadline = began_at + options.timeout.min(REQUEST_TIMEOUT_MAX);
     let kinds: Vec<RequestKind> = operations.iter().map(RequestKind::of).collect();
+    let in_progress = pool.backlog.admit(began_at);
+    if in_progress.is_none() && options.class == RequestClass::Ordinary {
+        let results = vec![Err(Error::Refused { refusal: Refusal::Busy, retry_after: None }); kinds.len()];
+        pool.metrics.count_call(&kinds, &results, Duration::ZERO);
+        // A caller that tries again at once must not keep its thread from the calls in progress.
+        tokio::task::coop::consume_budget().await;
+        return results;
+    }
     // The kind of frame for a put or delete depends on the keyspace, which may be newer than the topology.
     let has_write = kinds.iter().any(|kind| matches!(kind, RequestKind::Put | RequestKind::Delete));
     if has_write && pool.routing().keyspace(&options.keyspace).is_none() && options.check().is_ok() {
@@ -91,7 +99,12 @@ pub(crate) async fn perform(
         let _ = Box::pin(pool.refresh_with_retries(options.timeout / 2)).await;
     }
     let results = attempt_all(pool, operations, &kinds, options, deadline, admit).await;
-    pool.metrics.count_call(&kinds, &results, began_at.elapsed());
+    let now = Instant::now();
+    // Calls that wait for their quota fail only for lack of time.
+    if pool.gate.is_open() && results.iter().any(Result::is_ok) {
+        pool.backlog.on_success(now - began_at, options.timeout, now);
+    }
+    pool.metrics.count_call(&kinds, &results, now - began_at);
     results
 }
 

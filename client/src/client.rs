@@ -62,6 +62,9 @@ use crate::watch::cached;
 ///
 /// While its user exceeds a rate quota, the client slows all its calls down to that rate. A call then fails only if its
 /// timeout is too short, with an error for which [`Error::quota`] is set.
+///
+/// If the program keeps starting calls faster than they succeed, the excess fails at once with [`Refusal::Busy`], and
+/// has changed nothing. The cause may also be that the program lacks CPU.
 #[derive(Clone, Debug)]
 pub struct Client {
     pool: Arc<Pool>,

@@ -52,6 +52,7 @@
 #[macro_use]
 extern crate rondo_time_limit;
 
+mod backlog;
 mod batch;
 pub mod blocking;
 mod cache;

@@ -112,6 +112,18 @@ pub const GATE_RESERVE_MAX: Duration = Duration::from_secs(1);
 pub const GATE_BATCH_ITEMS_MIN: usize = 2;
 /// Time without a rate refusal after which the client stops limiting its requests. It exceeds the longest delay.
 pub const GATE_OPENS_AFTER: Duration = Duration::from_millis(1500);
+/// Calls in progress that are no backlog, however slow they are. No limit of calls is lower.
+pub(crate) const BACKLOG_CALLS_MIN: usize = 64;
+/// A call that succeeds sooner than this shows that the client has no backlog. It is well above the objective of 10 ms.
+pub(crate) const BACKLOG_LATENCY_MIN: Duration = Duration::from_millis(25);
+/// The least time of a step of growth. An overload must last for four of them before it fails a call.
+pub(crate) const BACKLOG_STEP: Duration = Duration::from_millis(250);
+/// Replaces [`BACKLOG_STEP`] just after a limit has ended, so that a lasting overload builds no long queue again.
+pub(crate) const BACKLOG_STEP_AGAIN: Duration = Duration::from_millis(50);
+/// The limit admits the calls that succeed in this time. It covers the round trips of a busy cluster.
+pub(crate) const BACKLOG_TIME: Duration = Duration::from_millis(100);
+/// How long a limit lasts once the backlog has drained, and the least time for which a step is remembered.
+pub(crate) const BACKLOG_MEMORY: Duration = Duration::from_secs(1);
 /// Time without a reply after which a change of a register is also sent to another node, if its own is silent. By then
 /// a working node has answered, unless it is the only replica.
 pub const CHANGE_REPEAT_AFTER: Duration = rondo_wire::limits::REGISTER_TRY_MAX.saturating_add(ANSWER_GRACE);

@@ -17,6 +17,7 @@ use rondo_wire::ring::Token;
 use rondo_wire::view::Keyspace;
 use tokio::time::{Instant, timeout_at};
 
+use crate::backlog::Backlog;
 use crate::cache::Cache;
 use crate::connection::{Ask, Connection, unreachable};
 use crate::dial::first_success;
@@ -42,6 +43,7 @@ pub(crate) struct Pool {
     pub(crate) cache: Cache,
     pub(crate) metrics: ClientMetrics,
     pub(crate) gate: Gate,
+    pub(crate) backlog: Backlog,
     policy: RetryPolicy,
     /// The login for all connections.
     login: Login,
@@ -100,6 +102,7 @@ impl Pool {
             cache: Cache::default(),
             metrics,
             gate: Gate::new(1 < policy.attempts_max),
+            backlog: Backlog::default(),
             policy,
             login,
             seeds: Vec::new(),

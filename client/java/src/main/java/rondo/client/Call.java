@@ -115,7 +115,13 @@ final class Call {
 
     private void begin(boolean mayWrite) {
         open = operations.size();
-        validateSlice(new ArrayList<>(open), 0, mayWrite);
+        boolean isRefused = !isUrgent && !isStep && cluster.backlog.isFull(began);
+        cluster.backlog.calls += open > 0 ? 1 : 0;
+        if (isRefused && open > 0) {
+            operations.forEach(operation -> end(operation, Answer.failed(Backlog.REFUSAL)));
+        } else {
+            validateSlice(new ArrayList<>(open), 0, mayWrite);
+        }
     }
 
     /** A large batch is validated and started over several turns, so that the loop serves other calls meanwhile. */
@@ -426,6 +432,15 @@ final class Call {
         }).begin(false);
     }
 
+    private void leaveBacklog() {
+        long now = now();
+        // Calls that wait for their quota fail only for lack of time.
+        if (earnedAttempt > 0 && !cluster.gate.window.isActive(now)) {
+            cluster.backlog.onSuccess(now - began, options.timeout(), now);
+        }
+        cluster.backlog.calls--;
+    }
+
     private void end(Operation operation, Answer result) {
         operation.result = result;
         if (operation.changer != null && cluster.changers.size() < Limits.IDLE_CHANGERS_MAX) {
@@ -433,6 +448,7 @@ final class Call {
         }
         cluster.report(listener -> listener.onCall(operation.label(), Duration.ofNanos(now() - began), result.error()));
         if (--open == 0) {
+            leaveBacklog();
             onAnswers.accept(
                     operations.size() == 1 ? List.of(result) : operations.stream().map(ended -> ended.result).toList());
         }

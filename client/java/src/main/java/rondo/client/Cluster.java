@@ -50,6 +50,7 @@ final class Cluster implements EventLoop.Host {
 
     // A recovery replaces these.
     QuotaGate gate;
+    Backlog backlog;
     Set<Connection> connections;
     /** Idle ids for changes of registers. They are reused, because a register remembers only 64. */
     Deque<Operation.Changer> changers;
@@ -302,6 +303,7 @@ final class Cluster implements EventLoop.Host {
     }
 
     private void reset() {
+        backlog = new Backlog();
         gate = new QuotaGate(loop);
         sockets.releaseAll();
         connections = new HashSet<>();

@@ -136,6 +136,20 @@ final class Limits {
     /** The retry of a renewal is this far ahead of the other calls, which use other connections. */
     static final long QUOTA_URGENT_LEAD = 10 * MILLISECOND;
 
+    // The limit of calls in an overload.
+    /** Calls in progress that are no backlog, however slow they are. No limit is lower. */
+    static final int BACKLOG_CALLS_MIN = 64;
+    /** A call that succeeds sooner shows that the client has no backlog. It is well above the objective of 10 ms. */
+    static final long BACKLOG_LATENCY_MIN = 25 * MILLISECOND;
+    /** The least time of a step of growth. An overload must last for four of them before it fails a call. */
+    static final long BACKLOG_STEP = 250 * MILLISECOND;
+    /** Replaces that just after a limit has ended, so that a lasting overload builds no long queue again. */
+    static final long BACKLOG_STEP_AGAIN = 50 * MILLISECOND;
+    /** The limit admits the calls that succeed in this time. It covers the round trips of a busy cluster. */
+    static final long BACKLOG_TIME = 100 * MILLISECOND;
+    /** How long a limit lasts once the backlog has drained, and the least time for which a step is remembered. */
+    static final long BACKLOG_MEMORY = SECOND;
+
     // Hedging and late nodes, as in "Rules for clients" of docs/spec/wire.md.
     static final long HEDGE_DELAY_MIN = 2 * MILLISECOND;
     static final long HEDGE_DELAY_MAX = 8 * MILLISECOND;

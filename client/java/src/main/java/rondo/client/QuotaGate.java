@@ -45,7 +45,7 @@ final class QuotaGate {
         Set<Waiter> queue = wasRefused ? refused : fresh;
         // Under overload each waiter is near its deadline, and a write that is sent then would end as unknown.
         // The reserve follows from the whole timeout, because a share of the time left would shrink with each refusal.
-        waiter.passBy = deadline - Math.min(Limits.QUOTA_RESERVE_MAX, Math.max(deadline - began, 0) / 2);
+        waiter.passBy = deadline - RetryPolicy.reserveOf(Math.max(deadline - began, 0));
         waiter.expiry = loop.schedule(deadline, () -> {
             queue.remove(waiter);
             waiter.expire(lastRefusal);

@@ -30,7 +30,7 @@ final class AllTests {
         for (Object tests : List.of(new UnitTests(golden), new NodeTests(node), new ReleasedApiTests(clients),
                 new ConfigurationTests(clients), new ConnectingTests(node), new QuotaTests(), new SurvivalTests(node),
                 new LockTests(node), new HookTests(node), new ClosingTests(node), new DoubleTests(),
-                new VersionTests(node), new SiteChoiceTests(), new SiteTests())) {
+                new VersionTests(node), new SiteChoiceTests(), new SiteTests(), new OverloadTests())) {
             for (Method test : tests.getClass().getDeclaredMethods()) {
                 try {
                     if (Modifier.isPublic(test.getModifiers()) && test.toString().contains(only)) {
