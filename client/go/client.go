@@ -37,6 +37,7 @@ type Client struct {
 	sockets     socketBudget
 	gate        gate
 	hedging     hedgePolicy
+	slowNodes   slowNodes
 	changers    changerPool
 	supervisors supervisors
 	// refreshes holds the next node to ask for the topology; nil stands for any node.

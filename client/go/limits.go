@@ -156,6 +156,26 @@ const (
 	batchHedgeDelayMax = 250 * time.Millisecond
 )
 
+// Slow nodes.
+const (
+	// A request that takes this long is slow, and so may be a node whose requests do on average. A refusal as busy counts
+	// for the longer time, so a node may be slow if it refuses one request in twelve.
+	slowLatencyMin  = 20 * time.Millisecond
+	slowBusyLatency = 250 * time.Millisecond
+	// A slow node has this multiple of the other nodes' latency. It is used again below half of that.
+	slowFactor = 4
+	// The least time and the fewest requests over which the latency of a node is averaged.
+	slowWindow         = 250 * time.Millisecond
+	slowWindowRequests = 16
+	// The different keys whose requests must be slow. A few contended registers are slow at any node.
+	slowKeysMin = 8
+	// Bounds of the time for which a slow node is avoided. Each return costs it a window of slow requests.
+	slowAvoidedFirst = time.Second
+	slowAvoidedMax   = 16 * time.Second
+	// How long latencies are recorded after a slow request, and kept without a new one. It outlasts an avoidance.
+	slowMemory = 30 * time.Second
+)
+
 // Locks.
 const (
 	// The holder gives up this long before the lease ends, because a node with a fast clock may expire it early.

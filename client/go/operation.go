@@ -106,6 +106,8 @@ func (c *call) repeat(ctx context.Context, o *operation, buffer []byte) []byte {
 	for t := (turn{1, c.rank}); ; {
 		pass, err := c.client.passGate(ctx, 1, t.rank, c.began, c.deadline)
 		r, known := reply{err: err}, c.client.topology.Load()
+		var first *peer
+		began := time.Now()
 		o.moveTo(known, c.keyspace)
 		if err == nil {
 			buffer = o.appendItem(c.appendTo(buffer[:0], o.op, c.needsTTL(o)), c.keyspace)
@@ -113,9 +115,13 @@ func (c *call) repeat(ctx context.Context, o *operation, buffer []byte) []byte {
 			if to.isForLease = c.rank == exempt; c.isAwaited && ctx.Err() == nil {
 				ctx = context.WithoutCancel(ctx)
 			}
+			first = to.route[0]
 			r = c.client.exchange(ctx, request{o.op, buffer, c.deadline, o.reads(), o.changes(), t.attempt}, to)
 		}
 		a := r.answer(o.op)
+		if r.conn != nil {
+			c.client.recordLatency(first, o.token, began, a.err)
+		}
 		c.client.gate.leave(pass, gateOutcome{}.with(r, a.err))
 		a, o.failedAt, t.attempt = r.doubted(a), r.peer(), t.attempt+r.repeats
 		if a.err == nil && c.rank != exempt {
@@ -127,6 +133,16 @@ func (c *call) repeat(ctx context.Context, o *operation, buffer []byte) []byte {
 		}
 		t = t.after(a.err)
 	}
+}
+
+// recordLatency reports an attempt that was sent, and began at the node first.
+func (c *Client) recordLatency(first *peer, token uint64, began time.Time, err *Error) {
+	latency := time.Since(began)
+	now := began.Add(latency)
+	if err != nil && err.Kind == ErrBusy && err.RetryAfter < quotaDelayMin {
+		latency = slowBusyLatency
+	}
+	c.slowNodes.record(first, token, latency, now)
 }
 
 // prepare validates an operation. In a keyspace of registers, it turns a put or delete into a change.

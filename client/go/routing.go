@@ -41,6 +41,10 @@ func (c *Client) aimAt(t *topology, token uint64, prefer preference) aim {
 // order puts the nodes that answer first. It does not modify route.
 func (c *Client) order(route []*peer, prefer preference) []*peer {
 	now, delay, silence := time.Now(), c.hedging.delay(), c.hedging.silence()
+	// A retry may need a slow node, because the others fail.
+	if prefer.failedAt == nil {
+		route, prefer.equals = c.slowNodes.putLast(route, prefer.equals, now)
+	}
 	if prefer.failedAt == nil && prefer.skipped == 0 && route[0].health.standing(now, delay, silence) == (standing{}) {
 		return route
 	}

@@ -31,7 +31,7 @@ use crate::connection::Ask;
 use crate::dispatch::{Attempt, Preference};
 use crate::error::{BadInput, Changed, Error};
 use crate::gate::Rank;
-use crate::limits::BATCH_FRAME_BYTES;
+use crate::limits::{BATCH_FRAME_BYTES, SLOW_BUSY_LATENCY};
 use crate::metrics::RequestKind;
 use crate::options::{Options, RequestClass};
 use crate::outcome::{self, Context, Get, Operation, Outcome};
@@ -293,12 +293,18 @@ impl Chunk {
                 Ask::Batch { kind: self.kind, options: *items[0].options(), items: self.items.clone(), sent_frames }
             }
         };
+        let began_at = Instant::now();
         let attempt = if self.is_repeated {
             Box::pin(pool.ask_change(&mut self.targets, &ask, class, &mut self.attempt, deadline)).await
         } else {
             pool.ask(&mut self.targets, &ask, class, deadline).await
         };
         attempt.report(pass);
+        if let ([request], Some(first), Some(_)) = (&*self.items, self.targets.first(), &attempt.address) {
+            let now = Instant::now();
+            let latency = if attempt.is_busy() { SLOW_BUSY_LATENCY } else { now - began_at };
+            pool.slow_nodes.record(&first.address, request.key().token(), latency, now);
+        }
         (self, attempt)
     }
 }
@@ -436,7 +442,7 @@ async fn split(pool: &Arc<Pool>, mut open: Vec<Open>, options: &Options, attempt
             sent_frames: options.sent_frames.clone(),
         }
     };
-    // A register stays with its coordinator while that answers, because two coordinators would compete for it.
+    // A register stays with its coordinator unless that is silent or slow, because two would compete for it.
     let keyspace = keyspace.filter(|keyspace| keyspace.policy != ConflictPolicy::Register);
     let equals = keyspace.map_or(0, |keyspace| usize::from(keyspace.replicas));
     let targets_of = |open: &Open| {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use rondo_wire::lateness::HedgePolicy;
 use rondo_wire::limits::BATCH_ITEMS_MAX;
 use rondo_wire::message::BatchKind;
+use rondo_wire::message::reply::Refusal;
 use rondo_wire::message::request::DataRequest;
 use tokio::time::Instant;
 
@@ -90,11 +91,16 @@ impl Pool {
     /// Sorts `targets`, which are in the order of the preference list, into the order in which an attempt tries them.
     pub(crate) fn order(self: &Arc<Pool>, targets: &mut [Target], preference: Preference<'_>) {
         let (now, patience) = (Instant::now(), self.patience());
+        // A retry may need a slow node, because the others fail.
+        let equals = match preference.failed_at {
+            _ if self.has_neighbour() => 0,
+            None => self.slow_nodes.put_last(targets, preference.equals, now),
+            Some(_) => preference.equals,
+        };
         let is_plain = preference.failed_at.is_none() && preference.skipped == 0;
         if is_plain && targets.first().is_none_or(|first| self.standing(first, now, patience) == Standing::TIMELY) {
             return;
         }
-        let equals = if self.has_neighbour() { 0 } else { preference.equals };
         sort(targets, Preference { equals, ..preference }, |target| self.standing(target, now, patience));
     }
 
@@ -181,6 +187,12 @@ impl Attempt {
             Ok(Answer::Pong | Answer::Topology(_) | Answer::NotUnderstood(_)) | Err(_) => return,
         };
         pass.answered(results.iter().map(|result| result.as_ref().err()));
+    }
+
+    /// True if the node has refused a request for one key as busy, and not for a quota.
+    pub(crate) fn is_busy(&self) -> bool {
+        let Ok(Answer::Data(Err(error))) = &self.answer else { return false };
+        matches!(error, Error::Refused { refusal: Refusal::Busy, .. }) && error.quota().is_none()
     }
 
     fn is_success(&self) -> bool {

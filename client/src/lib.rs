@@ -82,6 +82,7 @@ pub mod routing;
 pub mod sent_frames;
 pub mod session;
 pub mod sites;
+mod slow_nodes;
 mod sockets;
 pub mod tls;
 mod trust;

@@ -43,6 +43,24 @@ pub const NODE_SILENT_AFTER: Duration = Duration::from_millis(50);
 pub const NODE_SILENT_AFTER_GETS: u32 = 4;
 /// Replaces [`NODE_SILENT_AFTER`] for a client that runs beside one node, and may be unable to reach the others.
 pub const NEIGHBOUR_SILENT_AFTER: Duration = Duration::from_secs(1);
+/// A request that takes this long is slow, and so may be a node whose requests do on average. It is twice the objective.
+pub(crate) const SLOW_LATENCY_MIN: Duration = Duration::from_millis(20);
+/// The latency that a refusal as busy counts for. So a node may be slow if it refuses one request in twelve.
+pub(crate) const SLOW_BUSY_LATENCY: Duration = Duration::from_millis(250);
+/// A slow node has this multiple of the other nodes' latency. It is used again below half of that.
+pub(crate) const SLOW_FACTOR: u32 = 4;
+/// The least time over which the latency of a node is averaged.
+pub(crate) const SLOW_WINDOW: Duration = Duration::from_millis(250);
+/// The fewest requests of such an average.
+pub(crate) const SLOW_WINDOW_REQUESTS: u32 = 16;
+/// The different keys whose requests must be slow. A few contended registers are slow at any node.
+pub(crate) const SLOW_KEYS_MIN: u32 = 8;
+/// How long a slow node is avoided at first. The time doubles while the node stays slow.
+pub(crate) const SLOW_AVOIDED_FIRST: Duration = Duration::from_secs(1);
+/// Longest time for which a slow node is avoided. Each return costs it a window of slow requests.
+pub(crate) const SLOW_AVOIDED_MAX: Duration = Duration::from_secs(16);
+/// How long latencies are recorded after a slow request, and kept without a new one. It outlasts an avoidance.
+pub(crate) const SLOW_MEMORY: Duration = Duration::from_secs(30);
 /// Longest hedge delay of a batch of gets or a listing. Below it, a batch waits one hedge delay for each item.
 pub const BATCH_HEDGE_DELAY_MAX: Duration = Duration::from_millis(250);
 /// How often the client refreshes its estimate of a node's clock. In this time the estimate can drift by up to 5 ms.

@@ -34,6 +34,7 @@ use crate::place::{Place, SlotContent};
 use crate::retry::{RetryBudget, RetryPolicy, fit_delay};
 use crate::routing::{Routing, Target};
 use crate::session::Answer;
+use crate::slow_nodes::SlowNodes;
 use crate::sockets::{SocketBudget, SocketPermit, SocketPurpose};
 use following::FollowedSites;
 use slots::NodeSlots;
@@ -58,6 +59,7 @@ pub(crate) struct Pool {
     slots: Mutex<AHashMap<Arc<str>, NodeSlots>>,
     /// The health of each address that was used.
     health: Mutex<AHashMap<Arc<str>, Arc<NodeHealth>>>,
+    pub(crate) slow_nodes: SlowNodes,
     pub(crate) get_times: Mutex<GetTimes>,
     routing: RwLock<Arc<Routing>>,
     refreshed_at: Mutex<Option<Instant>>,
@@ -112,6 +114,7 @@ impl Pool {
             health: Mutex::default(),
             sockets: SocketBudget::new(),
             slots: Mutex::default(),
+            slow_nodes: SlowNodes::default(),
             get_times: Mutex::default(),
             routing: RwLock::new(Arc::new(routing)),
             refreshed_at: Mutex::default(),

@@ -72,13 +72,16 @@ class Stage:
         match words:
             case ["eventually", *step]:
                 eventually(lambda: self._step(step))
+            case ["repeat", count, *step]:
+                for _ in range(int(count)):
+                    self._step(step)
+            case _ if ";" in words:
+                for joined in " ".join(words).split(";"):
+                    self._step(joined.split())
             case ["early", *step]:
                 began = time.monotonic()
                 self._step(step)
                 require(time.monotonic() - began < EARLY, f"it took {time.monotonic() - began:.0f} s")
-            case ["repeat", count, *steps]:
-                for step in " ".join(steps).split(";") * int(count):
-                    self._step(step.split())
             case ["start", name, "many", count, *command]:
                 numbered = [[word.replace("#", str(number)) for word in command] for number in range(int(count))]
                 self._started[name] = [self._start(command) for command in numbered]

@@ -31,20 +31,24 @@ record Aim(List<Peer> route, int vnode, boolean isExact) {
     private record Ranked(Peer peer, State state, long overdueBy) {}
 
     /** Puts the nodes that answer first. */
-    static Aim ordered(List<Peer> route, int vnode, Preference prefer, HedgePolicy hedging) {
+    static Aim ordered(List<Peer> listed, int vnode, Preference prefer, Cluster cluster) {
         long now = EventLoop.now();
+        HedgePolicy hedging = cluster.hedging;
+        // A retry may need a slow node, because the others fail.
+        List<Peer> route = prefer.failedAt == null ? cluster.slowNodes.putLast(listed, now) : listed;
         Health best = route.get(0).health;
         if (prefer.failedAt == null && prefer.skipped == 0 && best.overdueBy(now, hedging.delay) == 0
                 && best.state(now, hedging.delay, hedging.silence()) == State.ANSWERING) {
             return new Aim(route, vnode, false);
         }
         int first = route.indexOf(prefer.failedAt) + 1;
+        int equal = cluster.slowNodes.countUsed(listed, prefer.equal, now);
         int answering = 0;
         List<Ranked> ranked = new ArrayList<>();
         for (int i = 0; i < route.size(); i++) {
             Peer peer = route.get((first + i) % route.size());
             State state = peer.health.state(now, hedging.delay, hedging.silence());
-            boolean isByDelay = state == State.SILENT || state == State.ANSWERING && first == 0 && i < prefer.equal;
+            boolean isByDelay = state == State.SILENT || state == State.ANSWERING && first == 0 && i < equal;
             ranked.add(new Ranked(peer, state, isByDelay ? peer.health.overdueBy(now, hedging.delay) : Long.MAX_VALUE));
             answering += state == State.ANSWERING ? 1 : 0;
             peer.probe(now);

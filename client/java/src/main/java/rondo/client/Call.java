@@ -10,6 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import java.util.function.ObjIntConsumer;
 import rondo.client.Request.Reply;
 import rondo.client.Topology.KeyspaceInfo;
 
@@ -191,6 +192,7 @@ final class Call {
             return false;
         }
         operation.routedKey = options.routedKey(operation.key);
+        operation.token = Xxh3.high128(operation.routedKey);
         if (operation.kind == Opcode.CHANGE || hasRegisters && operation.kind.isWrite()) {
             Operation.Changer idle = cluster.changers.poll();
             operation.opcode = Opcode.CHANGE;
@@ -250,7 +252,7 @@ final class Call {
     private Aim aimOf(Operation operation) {
         boolean isGet = operation.opcode == Opcode.GET;
         Aim.Preference prefer = new Aim.Preference(equalReplicas, isGet, operation.failedAt, operation.skipped);
-        return cluster.aimAt(Xxh3.high128(operation.routedKey), prefer);
+        return cluster.aimAt(operation.token, prefer);
     }
 
     /** A frame that must wait is encoded and aimed again afterwards. */
@@ -283,13 +285,27 @@ final class Call {
         var request =
                 new Request<>(count > 1 ? opcode.batched() : opcode, body.toArray(), deadline, reads, parser, isUrgent);
         long generation = isUrgent ? 0 : cluster.gate.onSent(count);
+        long sentAt = now();
+        ObjIntConsumer<Reply<List<Answer>>> onEnd = (reply, copies) -> {
+            if (count == 1 && reply.connection() != null) {
+                recordLatency(frame, sentAt, reply.error());
+            }
+            onReply(sent, generation, reply, copies);
+        };
         if (opcode == Opcode.CHANGE && !hasOneReplica) {
             int attempt = sent.get(0).attempts + 1;
-            new ChangeRace(cluster, request, frame.aim, attempt, owner::isDone,
-                    (reply, copies) -> onReply(sent, generation, reply, copies)).start();
+            new ChangeRace(cluster, request, frame.aim, attempt, owner::isDone, onEnd).start();
         } else {
-            Race.start(cluster, request, frame.aim, owner::isDone, reply -> onReply(sent, generation, reply, 1));
+            Race.start(cluster, request, frame.aim, owner::isDone, reply -> onEnd.accept(reply, 1));
         }
+    }
+
+    private void recordLatency(Frame single, long sentAt, RondoException error) {
+        long now = now();
+        boolean isBusy = error != null && error.kind() == ErrorKind.BUSY
+                && error.retryAfter().toNanos() < Limits.RATE_DELAY_MIN;
+        long latency = isBusy ? Limits.SLOW_BUSY_LATENCY : now - sentAt;
+        cluster.slowNodes.record(single.aim.route().get(0), single.operations.get(0).token, latency, now);
     }
 
     private void onReply(List<Operation> sent, long generation, Reply<List<Answer>> reply, int copies) {

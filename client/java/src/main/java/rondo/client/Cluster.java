@@ -51,6 +51,7 @@ final class Cluster implements EventLoop.Host {
     // A recovery replaces these.
     QuotaGate gate;
     Backlog backlog;
+    SlowNodes<Peer> slowNodes;
     Set<Connection> connections;
     /** Idle ids for changes of registers. They are reused, because a register remembers only 64. */
     Deque<Operation.Changer> changers;
@@ -180,7 +181,7 @@ final class Cluster implements EventLoop.Host {
         int vnode = topology.vnode(token);
         Routes known = routes.computeIfAbsent(vnode, this::routesOf);
         boolean isNear = prefer.prefersRack() && known.nearIndex < prefer.equal();
-        return Aim.ordered(isNear ? known.near : known.plain, vnode >> topology.split, prefer, hedging);
+        return Aim.ordered(isNear ? known.near : known.plain, vnode >> topology.split, prefer, this);
     }
 
     /** Refreshes the topology if a node has replied with a later epoch. */
@@ -304,6 +305,7 @@ final class Cluster implements EventLoop.Host {
 
     private void reset() {
         backlog = new Backlog();
+        slowNodes = new SlowNodes<>();
         gate = new QuotaGate(loop);
         sockets.releaseAll();
         connections = new HashSet<>();
@@ -328,7 +330,7 @@ final class Cluster implements EventLoop.Host {
         Request<Topology> request =
                 new Request<>(Opcode.TOPOLOGY, new byte[0], deadline, 1, (body, at) -> new Topology(body));
         Stay asked = stay;
-        Race.start(this, request, Aim.ordered(route, 0, Aim.Preference.after(null), hedging), () -> false, reply -> {
+        Race.start(this, request, Aim.ordered(route, 0, Aim.Preference.after(null), this), () -> false, reply -> {
             if (asked.hasEnded) {
                 refresh(null, deadline, caller);
                 return;

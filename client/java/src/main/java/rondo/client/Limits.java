@@ -150,6 +150,24 @@ final class Limits {
     /** How long a limit lasts once the backlog has drained, and the least time for which a step is remembered. */
     static final long BACKLOG_MEMORY = SECOND;
 
+    // Slow nodes.
+    /** A request that takes this long is slow, and so may be a node whose requests do on average. */
+    static final long SLOW_LATENCY_MIN = 20 * MILLISECOND;
+    /** The latency that a refusal as busy counts for. So a node may be slow if it refuses one request in twelve. */
+    static final long SLOW_BUSY_LATENCY = 250 * MILLISECOND;
+    /** A slow node has this multiple of the other nodes' latency. It is used again below half of that. */
+    static final int SLOW_FACTOR = 4;
+    /** The least time and the fewest requests over which the latency of a node is averaged. */
+    static final long SLOW_WINDOW = 250 * MILLISECOND;
+    static final int SLOW_WINDOW_REQUESTS = 16;
+    /** The different keys whose requests must be slow. A few contended registers are slow at any node. */
+    static final int SLOW_KEYS_MIN = 8;
+    /** Bounds of the time for which a slow node is avoided. Each return costs it a window of slow requests. */
+    static final long SLOW_AVOIDED_FIRST = SECOND;
+    static final long SLOW_AVOIDED_MAX = 16 * SECOND;
+    /** How long the latency of a node is kept without a new one. It outlasts an avoidance. */
+    static final long SLOW_MEMORY = 30 * SECOND;
+
     // Hedging and late nodes, as in "Rules for clients" of docs/spec/wire.md.
     static final long HEDGE_DELAY_MIN = 2 * MILLISECOND;
     static final long HEDGE_DELAY_MAX = 8 * MILLISECOND;

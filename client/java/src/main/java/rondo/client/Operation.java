@@ -29,6 +29,8 @@ final class Operation {
     private long amount;
 
     byte[] routedKey;
+    /** The upper half of the key's token. */
+    long token;
     Changer changer;
     /** The stay for which {@link #since} was last set or kept. */
     Stay stay;
