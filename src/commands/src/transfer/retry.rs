@@ -2,6 +2,7 @@
 //!
 //! The client retries a request only within its timeout, and does not repeat a write with an unknown outcome. It also
 //! does the waiting that a quota asks for. This loop runs above it, to outlast longer trouble such as a node restart.
+//! In an overload the client fails a call at once when it has no budget for retries, so this loop does that waiting too.
 //! The caller must make each attempt safe after any earlier one.
 
 use std::time::Duration;
@@ -10,6 +11,10 @@ use rondo_client::{Changed, Error, Refusal};
 use rondo_protocol::wire::quota::QuotaRefusal;
 
 use crate::limits::{TRANSFER_PAUSES_MILLIS, TRANSFER_READ_ATTEMPTS_MAX, TRANSFER_WRITE_ATTEMPTS_MAX};
+
+/// How often each pause is made for refusals of an overloaded cluster. Those may continue for over two minutes without
+/// any progress, which outlasts a spike. A cluster that stays busy is still reported.
+const OVERLOAD_REPEATS: usize = 8;
 
 /// Repeats failed attempts, with growing pauses and up to a limit.
 #[derive(Clone, Copy, Debug)]
@@ -23,6 +28,7 @@ pub(crate) struct Retrier {
 pub(crate) struct Attempts {
     pauses: &'static [u64],
     failures: usize,
+    overloads: usize,
 }
 
 /// One attempt of [`Retrier::run`].
@@ -30,14 +36,23 @@ pub(crate) struct Attempts {
 pub(crate) struct Attempt {
     /// The pause before the next attempt. `None` in the last attempt.
     pause: Option<Duration>,
+    /// Replaces `pause` after the refusal of an overloaded cluster.
+    overload_pause: Option<Duration>,
 }
 
 /// The permission to make another attempt. Only [`Attempt::retry_after`] gives it, which bounds the loop.
 #[derive(Debug)]
 pub(crate) struct Retry {
     pause: Duration,
-    /// False if the attempt does not count towards the limit.
-    is_failure: bool,
+    limit: AttemptLimit,
+}
+
+/// The limit towards which an attempt counts.
+#[derive(Clone, Copy, Debug)]
+enum AttemptLimit {
+    None,
+    Failures,
+    Overloads,
 }
 
 /// The result of an attempt.
@@ -72,18 +87,24 @@ impl Retrier {
 
     /// The count of attempts, for a caller that has a loop of its own.
     pub(crate) fn attempts(self) -> Attempts {
-        Attempts { pauses: &TRANSFER_PAUSES_MILLIS[..self.attempts_max - 1], failures: 0 }
+        Attempts { pauses: &TRANSFER_PAUSES_MILLIS[..self.attempts_max - 1], failures: 0, overloads: 0 }
     }
 }
 
 impl Attempts {
     pub(crate) fn current(&self) -> Attempt {
-        Attempt { pause: self.pauses.get(self.failures).copied().map(Duration::from_millis) }
+        let pause = self.pauses.get(self.failures).copied().map(Duration::from_millis);
+        let overload_pause = TRANSFER_PAUSES_MILLIS.get(self.overloads / OVERLOAD_REPEATS).copied();
+        Attempt { pause, overload_pause: overload_pause.map(Duration::from_millis) }
     }
 
     /// Ends the current attempt, and returns the pause before the next one.
-    pub(crate) fn fail(&mut self, Retry { pause, is_failure }: Retry) -> Duration {
-        self.failures += usize::from(is_failure);
+    pub(crate) fn fail(&mut self, Retry { pause, limit }: Retry) -> Duration {
+        match limit {
+            AttemptLimit::None => {}
+            AttemptLimit::Failures => self.failures += 1,
+            AttemptLimit::Overloads => self.overloads += 1,
+        }
         pause
     }
 }
@@ -93,16 +114,20 @@ impl Attempt {
     /// it never ends the attempts.
     pub(crate) fn retry_after(self, error: &Error) -> Option<Retry> {
         if let Some(QuotaRefusal::Rate { after }) = error.quota() {
-            return Some(Retry { pause: after, is_failure: false });
+            return Some(Retry { pause: after, limit: AttemptLimit::None });
         }
-        self.pause.filter(|_| is_worth_retrying(error)).map(|pause| Retry { pause, is_failure: true })
+        let is_overload = matches!(error, Error::Refused { refusal: Refusal::Busy | Refusal::DeadlinePassed, .. });
+        if is_overload && error.quota().is_none() {
+            return self.overload_pause.map(|pause| Retry { pause, limit: AttemptLimit::Overloads });
+        }
+        self.pause.filter(|_| is_worth_retrying(error)).map(|pause| Retry { pause, limit: AttemptLimit::Failures })
     }
 }
 
 impl Retry {
     /// Keeps an attempt that has done a part of the work from counting towards the limit.
     pub(super) fn forgive(&mut self) {
-        self.is_failure = false;
+        self.limit = AttemptLimit::None;
     }
 }
 
@@ -154,6 +179,16 @@ mod tests {
         let after = QuotaRefusal::DELAY_MIN;
         let over_quota = Error::Refused { refusal: Refusal::Busy, retry_after: Some(after) };
         assert_eq!(run(Retrier::READS, vec![Err(over_quota); 100]), (Ok(()), vec![after; 100]));
+    }
+
+    #[test]
+    fn an_overload_slows_the_work_down_for_minutes_before_it_is_reported() {
+        let busy = Error::Refused { refusal: Refusal::Busy, retry_after: Some(Duration::from_millis(20)) };
+        for retrier in [Retrier::READS, Retrier::WRITES] {
+            let (result, pauses) = run(retrier, vec![Err(busy.clone()); 1000]);
+            assert_eq!(result, Err("busy"));
+            assert!(pauses.is_sorted() && Duration::from_secs(120) < pauses.iter().sum());
+        }
     }
 
     #[test]
