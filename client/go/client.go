@@ -29,17 +29,19 @@ type Client struct {
 	// firstAddress names the client.
 	firstAddress string
 	// sites is nil for a client of one site.
-	sites       *sites
-	topology    atomic.Pointer[topology]
-	limits      atomic.Pointer[nodeLimits]
-	budget      retryBudget
-	backlog     backlog
-	sockets     socketBudget
-	gate        gate
-	hedging     hedgePolicy
-	slowNodes   slowNodes
-	changers    changerPool
-	supervisors supervisors
+	sites    *sites
+	topology atomic.Pointer[topology]
+	limits   atomic.Pointer[nodeLimits]
+	budget   retryBudget
+	// besideSilent pays for hedges beside silent nodes, so that useless ones cannot empty the budget of retries.
+	besideSilent retryBudget
+	backlog      backlog
+	sockets      socketBudget
+	gate         gate
+	hedging      hedgePolicy
+	slowNodes    slowNodes
+	changers     changerPool
+	supervisors  supervisors
 	// refreshes holds the next node to ask for the topology; nil stands for any node.
 	refreshes chan *peer
 
@@ -82,8 +84,9 @@ func ConnectSites(ctx context.Context, sites [][]string, options ...ClientOption
 			log: slog.Default(), timeout: timeoutDefault, attempts: math.MaxInt,
 			resolve: net.DefaultResolver.LookupIPAddr,
 		},
-		budget:    retryBudget{retries: retriesSavedMax / 4, filledAt: time.Now()},
-		refreshes: make(chan *peer, 1),
+		budget:       retryBudget{retries: retriesSavedMax / 4, filledAt: time.Now()},
+		besideSilent: retryBudget{retries: retriesSavedMax / 4, filledAt: time.Now()},
+		refreshes:    make(chan *peer, 1),
 	}
 	for _, option := range options {
 		if err := option(&c.settings); err != nil {

@@ -30,7 +30,7 @@ type race struct {
 	// failure is the most informative one so far.
 	failure reply
 	isPaid  bool
-	// retried is the node of the latest hedge that the retry budget has paid for.
+	// retried is the node of the latest hedge beside silent nodes.
 	retried *peer
 }
 
@@ -167,7 +167,7 @@ func (r *race) hedge(ctx context.Context, now time.Time, silence time.Duration) 
 		}
 		r.isPaid = true
 	} else if r.reads > 0 {
-		if !r.client.budget.withdraw(now) {
+		if !r.client.besideSilent.withdraw(now) {
 			return true
 		}
 		r.retried = r.route[index]
@@ -251,7 +251,9 @@ func (r *race) onEvent(ctx context.Context, event reply) bool {
 		r.client.hedging.note(time.Since(e.sentAt))
 	}
 	if e.slot.peer == r.retried {
-		r.client.budget.earn(2)
+		r.client.besideSilent.earn(2)
+	} else if r.reads > 0 {
+		r.client.besideSilent.earn(1)
 	}
 	if r.isPaid && index > 0 {
 		r.client.hedging.refund()

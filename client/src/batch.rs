@@ -5,8 +5,8 @@
 //! for its key. Results keep the order of the operations.
 //!
 //! A round costs at most one retry from the budget, and earns as one success. It counts as an attempt unless its
-//! operations were only refused by the user's quota, or did not fit into a reply. Those go to the same node again. While
-//! the quota refuses requests, a round takes only as many operations as the gate's window, the refused ones first.
+//! operations were only refused by the user's quota, or did not fit into a reply. Those go to the same node again.
+//! While the quota refuses requests, a round takes only as many operations as the gate's window, the refused ones first.
 //!
 //! A register change keeps its client id and sequence number in every round, so that it is applied only once. That
 //! also holds across a move to another site: see `prepare_for_new_site`.

@@ -26,15 +26,18 @@ use crate::node_health::{Patience, Standing};
 use crate::options::RequestClass;
 use crate::pool::Pool;
 use crate::race::Race;
+use crate::retry::RetryBudget;
 use crate::routing::Target;
 use crate::session::Answer;
 
-/// The latencies of a client's gets, and its budget for hedges.
+/// The latencies of a client's gets, and its budgets for hedges.
 #[derive(Debug)]
 pub(crate) struct GetTimes {
     policy: HedgePolicy,
     /// A moving average. It keeps the nodes of a distant cluster from counting as silent.
     average: Duration,
+    /// Pays for hedges beside silent nodes. It is not the budget of retries, which useless hedges must not empty.
+    beside_silent: RetryBudget,
 }
 
 /// What decides the order of the nodes for one attempt, besides their standing.
@@ -71,7 +74,7 @@ struct Candidates<'a> {
 
 impl Default for GetTimes {
     fn default() -> GetTimes {
-        GetTimes { policy: HedgePolicy::for_client(), average: Duration::ZERO }
+        GetTimes { policy: HedgePolicy::for_client(), average: Duration::ZERO, beside_silent: RetryBudget::default() }
     }
 }
 
@@ -223,7 +226,7 @@ impl<'a> Candidates<'a> {
         let (pool, class) = (self.pool, self.class);
         let send = |target| pool.send_to(target, ask, class, deadline);
         let (mut race, mut pause, mut is_paid) = (Race::new(), self.patience.hedge_delay, false);
-        // The target of the latest hedge that the retry budget has paid for.
+        // The target of the latest hedge beside silent nodes.
         let mut retried = None;
         loop {
             if race.is_empty() {
@@ -236,10 +239,12 @@ impl<'a> Candidates<'a> {
                     self.on_failure(attempt);
                     continue;
                 }
-                if retried == Some(index) {
-                    pool.on_success(2, class);
-                }
                 let mut times = lock(&pool.get_times);
+                if retried == Some(index) {
+                    times.beside_silent.refund();
+                } else {
+                    times.beside_silent.deposit();
+                }
                 if matches!(ask, Ask::Data { .. }) {
                     times.note(attempt.round_trip);
                 }
@@ -251,8 +256,10 @@ impl<'a> Candidates<'a> {
             let now = Instant::now();
             let is_hopeless = race.running().all(|index| !self.standing(index, now).is_answering());
             let may_pay = !is_paid && race.running().len() == 1 && !pool.has_neighbour() && pool.gate.is_open();
-            let pay =
-                || if is_hopeless { pool.withdraw(class) } else { may_pay && lock(&pool.get_times).policy.spend() };
+            let pay = || {
+                let mut times = lock(&pool.get_times);
+                if is_hopeless { times.beside_silent.withdraw(pool.age(now)) } else { may_pay && times.policy.spend() }
+            };
             match self.find_answering(now) {
                 Some(index) if pay() => {
                     is_paid |= !is_hopeless;

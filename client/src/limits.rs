@@ -36,7 +36,7 @@ pub const ADDRESS_SHUNNED: Duration = Duration::from_secs(1);
 #[doc(hidden)]
 pub const ADDRESS_SHUNNED_MAX: Duration = Duration::from_secs(30);
 /// A node is silent when it is overdue by this time, and has answered nothing for as long. A get then goes to another
-/// node on the budget for retries, so it is well above the pauses of a healthy node. It is also the time that a
+/// node on a much larger budget, so it is well above the pauses of a healthy node. It is also the time that a
 /// write waits for a connection before it tries another node as well.
 pub const NODE_SILENT_AFTER: Duration = Duration::from_millis(50);
 /// In a distant or slow cluster, a node is silent after this multiple of the average latency of gets.

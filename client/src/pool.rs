@@ -364,7 +364,7 @@ impl Pool {
     }
 
     /// Takes one retry from the budget, unless `class` needs none. Returns false if the budget is empty.
-    pub(crate) fn withdraw(&self, class: RequestClass) -> bool {
+    fn withdraw(&self, class: RequestClass) -> bool {
         class == RequestClass::Lease || lock(&self.budget).withdraw(self.started_at.elapsed())
     }
 
@@ -413,8 +413,8 @@ impl Pool {
         class: RequestClass,
         is_paid: &mut Option<bool>,
     ) -> bool {
-        // A stopping node refuses all its requests at once, which may be more than the budget holds. Load causes no such
-        // refusal.
+        // A stopping node refuses all its requests at once, which may be more than the budget holds. Load causes no
+        // such refusal.
         let is_moved = attempt == 1 && matches!(error, Error::Refused { refusal: Refusal::Stopping, .. });
         let is_free = is_moved || error.rate_delay().is_some() || error.awaits_primary();
         let may_retry = is_free || *is_paid.get_or_insert_with(|| self.withdraw(class));

@@ -1,7 +1,7 @@
 //! Retry policy and retry budget.
 //!
 //! The policy decides whether a retry is safe and how long to wait. The budget limits the retries of all requests of a
-//! client together, and the requests that it repeats beside a silent node, because retry storms prolong an overload.
+//! client together, because retry storms prolong a cluster's overload.
 //!
 //! Policy and budget are pure: time and randomness are arguments.
 

@@ -349,7 +349,7 @@ final class Call {
     private void earn(int attempt) {
         if (!isUrgent && earnedAttempt < attempt) {
             earnedAttempt = attempt;
-            cluster.retries.onSuccess(attempt);
+            cluster.retries.budget.onSuccess(attempt);
         }
     }
 

@@ -86,7 +86,7 @@ final class ChangeRace {
         boolean isDue = copies > 1 || first.sentAt().isPresent() && dueAt(first.sentAt().getAsLong()) <= now;
         Peer next = isDue ? nextAnswering(first) : null;
         boolean isUseless = next == null || open.stream().anyMatch(copy -> first.isAnswering(copy.race.peer()));
-        if (isUseless || !isGranted && !request.isUrgent() && !cluster.retries.withdraw(now)) {
+        if (isUseless || !isGranted && !request.isUrgent() && !cluster.retries.budget.withdraw(now)) {
             checkAt(now + Math.min(cluster.hedging.silence(), dueAt(now) - now + Limits.MILLISECOND));
             return;
         }

@@ -43,6 +43,8 @@ final class Cluster implements EventLoop.Host {
 
     final HedgePolicy hedging = new HedgePolicy();
     final RetryPolicy retries;
+    /** Pays for hedges beside silent nodes, so that useless ones cannot empty the budget of retries. */
+    final RetryBudget besideSilent = new RetryBudget(now());
     final SocketBudget sockets;
     Topology topology;
     /** Null for a client of one site. */

@@ -32,7 +32,7 @@ final class Race<T> {
     /** The most informative failure so far. */
     private Reply<T> failure;
     private boolean isPaid;
-    /** The node of the latest hedge that the retry budget has paid for, or null. */
+    /** The node of the latest hedge beside silent nodes, or null. */
     private Peer retried;
     private boolean hasSent;
     private boolean isFinished;
@@ -138,10 +138,10 @@ final class Race<T> {
         proceed();
     }
 
-    /** A hedge beside nodes that are all silent draws on the budget for retries, and any other on that for hedges. */
+    /** A hedge beside nodes that are all silent has a budget of its own. */
     private boolean payHedge(Peer next, boolean isHopeless, long now) {
         if (isHopeless) {
-            boolean hasBudget = cluster.retries.withdraw(now);
+            boolean hasBudget = cluster.besideSilent.withdraw(now);
             retried = hasBudget ? next : retried;
             return hasBudget;
         }
@@ -230,8 +230,8 @@ final class Race<T> {
         if (request.opcode() == Opcode.GET) {
             cluster.hedging.note(now() - entrant.sentAt);
         }
-        if (entrant.connection.peer == retried) {
-            cluster.retries.onSuccess(2);
+        if (isRead()) {
+            cluster.besideSilent.onSuccess(entrant.connection.peer == retried ? 2 : 1);
         }
         if (isPaid && entrants.get(0) != entrant) {
             cluster.hedging.refund();

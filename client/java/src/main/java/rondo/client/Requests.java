@@ -165,7 +165,7 @@ record Requests<K, V>(Cluster cluster, Admission admission, Options options, Cod
         Stay stay = cluster.stay;
         new PacedRead<>(cluster, request, aim, call::isDone, reply -> {
             if (reply.error() == null) {
-                cluster.retries.onSuccess(attempt);
+                cluster.retries.budget.onSuccess(attempt);
             }
             // A rate refusal comes here only if there is no time for its delay.
             long delay = reply.error() == null || reply.error().isRateRefusal() || call.isDone()

@@ -3,22 +3,16 @@ package rondo.client;
 import java.util.concurrent.ThreadLocalRandom;
 import rondo.client.ErrorKind.Retry;
 
-/**
- * Decides on retries. A token bucket limits those of all calls, because retry storms prolong an overload.
- *
- * <p>A retry that succeeds returns its token. So one node that fails all its requests does not empty the bucket,
- * although it gets more than a tenth of them.
- */
+/** Decides on retries. A budget limits those of all calls, because retry storms prolong an overload. */
 final class RetryPolicy {
     static final long NEVER = -1;
 
     final int attemptsMax;
-    private double retries = Limits.RETRIES_SAVED_MAX / 4;
-    private long filledAt;
+    final RetryBudget budget;
 
     RetryPolicy(int attemptsMax, long now) {
         this.attemptsMax = attemptsMax;
-        this.filledAt = now;
+        this.budget = new RetryBudget(now);
     }
 
     static long doubled(long first, int times, long limit) {
@@ -34,11 +28,6 @@ final class RetryPolicy {
         return Math.min(Limits.QUOTA_RESERVE_MAX, time / 2);
     }
 
-    /** Credits the success of the attempt of this number. */
-    void onSuccess(int attempt) {
-        earn(attempt == 1 ? 1.0 / Limits.SUCCESSES_PER_RETRY : 1);
-    }
-
     /** Returns the delay before the next attempt, or {@link #NEVER}. Attempts count from 1. */
     long delay(RondoException error, boolean isRepeatable, int attempt, long now, long deadline) {
         long delay = paidDelay(error, isRepeatable, attempt, now, deadline);
@@ -46,7 +35,7 @@ final class RetryPolicy {
         // such refusal.
         boolean isMoved = error.kind() == ErrorKind.STOPPING && attempt == 1;
         boolean isFree = isMoved || error.isRateRefusal() || error.awaitsPrimary();
-        return delay == NEVER || isFree || withdraw(now) ? delay : NEVER;
+        return delay == NEVER || isFree || budget.withdraw(now) ? delay : NEVER;
     }
 
     /** Like {@link #delay}, for a retry that takes nothing from the budget. */
@@ -81,18 +70,5 @@ final class RetryPolicy {
         }
         long shorter = Math.max(left / 2, asked);
         return left - shorter < Limits.LAST_RETRY_TIME_MIN ? NEVER : shorter;
-    }
-
-    /** Takes one retry from the budget, or returns false if it is empty. */
-    boolean withdraw(long now) {
-        earn((double) (now - filledAt) / Limits.SECOND * Limits.RETRIES_PER_SECOND);
-        filledAt = now;
-        boolean hasBudget = retries >= 1;
-        retries -= hasBudget ? 1 : 0;
-        return hasBudget;
-    }
-
-    private void earn(double amount) {
-        retries = Math.min(retries + amount, Limits.RETRIES_SAVED_MAX);
     }
 }
