@@ -34,7 +34,7 @@ type growth struct {
 }
 
 func errBacklog() *Error {
-	return &Error{Kind: ErrBusy, message: "not sent: the program starts calls faster than they succeed; try later"}
+	return &Error{Kind: ErrBusy, message: "not sent: calls start faster than they succeed; try later"}
 }
 
 // admit returns false if a new call must be refused. Otherwise the call is in progress until leave.

@@ -43,7 +43,7 @@ pub const NODE_SILENT_AFTER: Duration = Duration::from_millis(50);
 pub const NODE_SILENT_AFTER_GETS: u32 = 4;
 /// Replaces [`NODE_SILENT_AFTER`] for a client that runs beside one node, and may be unable to reach the others.
 pub const NEIGHBOUR_SILENT_AFTER: Duration = Duration::from_secs(1);
-/// A request that takes this long is slow, and so may be a node whose requests do on average. It is twice the objective.
+/// A request that takes this long is slow, and a node may be if that is its average. It is twice the objective.
 pub(crate) const SLOW_LATENCY_MIN: Duration = Duration::from_millis(20);
 /// The latency that a refusal as busy counts for. So a node may be slow if it refuses one request in twelve.
 pub(crate) const SLOW_BUSY_LATENCY: Duration = Duration::from_millis(250);

@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     /// Plays a minute with one request a millisecond, for `keys` keys in turn, at the nodes a, b and c. `latency` gets
-    /// the millisecond, the node, and whether a is avoided. Returns the times for which a was avoided, in whole seconds.
+    /// the millisecond, the node, and whether a is avoided. Returns the times for which a was avoided, in seconds.
     fn avoidances(keys: u64, latency: impl Fn(u64, &str, bool) -> u64) -> Vec<u64> {
         let (slow, start) = (SlowNodes::default(), Instant::now());
         let nodes = ["a", "b", "c"].map(|name| Target { address: name.into(), shard: None });

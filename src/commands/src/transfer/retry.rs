@@ -2,7 +2,7 @@
 //!
 //! The client retries a request only within its timeout, and does not repeat a write with an unknown outcome. It also
 //! does the waiting that a quota asks for. This loop runs above it, to outlast longer trouble such as a node restart.
-//! In an overload the client fails a call at once when it has no budget for retries, so this loop does that waiting too.
+//! In an overload a client without a budget for retries fails at once, so this loop does that waiting too.
 //! The caller must make each attempt safe after any earlier one.
 
 use std::time::Duration;

@@ -11,7 +11,7 @@ import static rondo.client.Limits.BACKLOG_MEMORY;
  */
 final class Backlog {
     static final RondoException REFUSAL =
-            new RondoException(ErrorKind.BUSY, "not sent: the program starts calls faster than they succeed; try later");
+            new RondoException(ErrorKind.BUSY, "not sent: calls start faster than they succeed; try later");
 
     int calls;
     private int limit;
