@@ -40,7 +40,7 @@ func (c *Client) retryAfter(ctx context.Context, err *Error, terms *retryTerms) 
 	}
 	// A stopping node refuses all its requests at once, which may be more than the budget holds. Load causes no such
 	// refusal.
-	now, isFree := time.Now(), err.Kind == ErrStopping && attempt == 1
+	now, isFree := time.Now(), err.Kind == ErrStopping
 	delay, fits := fitDelay(delay, err.RetryAfter, terms.deadline.Sub(now))
 	if !fits {
 		return 0, false

@@ -199,7 +199,7 @@ async fn attempt_all(
                         let is_certain = !was_doubtful && error.changed() == Changed::Nothing;
                         let retry_by = if is_certain { deadline - options.reserve } else { deadline };
                         if let Some(after) = pool.retry_delay(error, is_repeatable, chunk.attempt, retry_by)
-                            && pool.pay_retry(error, chunk.attempt, class, &mut is_paid)
+                            && pool.pay_retry(error, class, &mut is_paid)
                         {
                             longest = longest.max(after);
                             if error.rate_delay().is_some() {

@@ -378,7 +378,7 @@ impl Pool {
         deadline: Instant,
     ) -> Option<Duration> {
         let after = self.retry_delay(error, true, attempt, deadline)?;
-        self.pay_retry(error, attempt, class, &mut None).then_some(after)
+        self.pay_retry(error, class, &mut None).then_some(after)
     }
 
     /// Returns the delay before a retry, or `None` if the policy or the deadline forbids one.
@@ -406,16 +406,10 @@ impl Pool {
 
     /// Returns whether the budget allows a retry. The operations of a batch that failed in the same round cost one
     /// retry together: `is_paid` keeps the budget's answer for them.
-    pub(crate) fn pay_retry(
-        &self,
-        error: &Error,
-        attempt: usize,
-        class: RequestClass,
-        is_paid: &mut Option<bool>,
-    ) -> bool {
+    pub(crate) fn pay_retry(&self, error: &Error, class: RequestClass, is_paid: &mut Option<bool>) -> bool {
         // A stopping node refuses all its requests at once, which may be more than the budget holds. Load causes no
         // such refusal.
-        let is_moved = attempt == 1 && matches!(error, Error::Refused { refusal: Refusal::Stopping, .. });
+        let is_moved = matches!(error, Error::Refused { refusal: Refusal::Stopping, .. });
         let is_free = is_moved || error.rate_delay().is_some() || error.awaits_primary();
         let may_retry = is_free || *is_paid.get_or_insert_with(|| self.withdraw(class));
         if may_retry {

@@ -33,7 +33,7 @@ final class RetryPolicy {
         long delay = paidDelay(error, isRepeatable, attempt, now, deadline);
         // A stopping node refuses all its requests at once, which may be more than the budget holds. Load causes no
         // such refusal.
-        boolean isMoved = error.kind() == ErrorKind.STOPPING && attempt == 1;
+        boolean isMoved = error.kind() == ErrorKind.STOPPING;
         boolean isFree = isMoved || error.isRateRefusal() || error.awaitsPrimary();
         return delay == NEVER || isFree || budget.withdraw(now) ? delay : NEVER;
     }
