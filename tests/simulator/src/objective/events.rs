@@ -48,6 +48,10 @@ pub enum Event {
     SickReplica,
     /// Gets come at twice the highest rate of three nodes, with a timeout of 200 ms.
     Overload,
+    /// The same with puts of new keys.
+    PutOverload,
+    /// The same with gets and changes of registers.
+    RegisterOverload,
     /// The disks of all three nodes take 6 ms longer for each operation, which makes each of them overdue.
     BusyDisks,
     /// A user floods at ten times its quota, while one of three nodes is killed and starts again.
@@ -61,7 +65,8 @@ impl Event {
     pub(super) fn nodes(self) -> (usize, usize) {
         match self {
             Event::Flood | Event::WideFlood | Event::PutFlood | Event::BulkLoad | Event::SickReplica => (3, 0),
-            Event::Overload | Event::BusyDisks | Event::QuotaRestart | Event::QuotaPartition => (3, 0),
+            Event::Overload | Event::PutOverload | Event::RegisterOverload => (3, 0),
+            Event::BusyDisks | Event::QuotaRestart | Event::QuotaPartition => (3, 0),
             Event::Join => (16, 1),
             _ => (15, 0),
         }
@@ -95,6 +100,8 @@ impl Run {
             | Event::WideFlood
             | Event::PutFlood
             | Event::Overload
+            | Event::PutOverload
+            | Event::RegisterOverload
             | Event::QuotaRestart
             | Event::QuotaPartition => {}
             Event::Stalls => {

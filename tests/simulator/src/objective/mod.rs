@@ -72,7 +72,9 @@ pub fn run(event: Event, scale: Scale, seed: u64) -> (Figures, Report) {
     let verdict = run.prepare().and_then(|()| match event {
         Event::BulkLoad | Event::SickReplica => run.load_keys(event),
         Event::QuotaRestart | Event::QuotaPartition => run.flood_beyond_quota(event),
-        Event::Overload => run.overload(),
+        Event::Overload => run.overload(Subject::Lww, Permille(0)),
+        Event::PutOverload => run.overload(Subject::Lww, Permille(1000)),
+        Event::RegisterOverload => run.overload(Subject::Registers, Permille(500)),
         Event::BusyDisks => run.read_busy_disks(),
         Event::WideFlood | Event::PutFlood => run.flood_widely(event),
         Event::Flood => run.serve_mix(event, Scale { rate: 2000, time: Duration::from_secs(1) }),
@@ -158,11 +160,11 @@ impl Run {
         self.world.run(2 * CURSOR_INTERVAL, |_| false)
     }
 
-    /// Finds the highest rate of gets, and then sends twice as many.
-    fn overload(&mut self) -> Result<(), Violation> {
+    /// Finds the highest rate, sends twice as many requests, and then half as many.
+    fn overload(&mut self, subject: Subject, puts: Permille) -> Result<(), Violation> {
         self.cool()?;
         let (probe, time) = (MILLI * 200, MILLI * 500);
-        let load = Load { timeout: MILLI * 200, ..Load::new(Pace::Depth(96), Permille(0)) };
+        let load = Load { timeout: MILLI * 200, subject, ..Load::new(Pace::Depth(96), puts) };
         let program = self.start(load, probe);
         self.world.run(WARM_UP * 2 + probe, |_| false)?;
         let highest = Figures::of(&self.world.samples(program), |_| false).done as f64 / probe.as_secs_f64();
@@ -176,7 +178,14 @@ impl Run {
         self.figures = Figures::of(&samples.filter(|sample| from <= sample.begun).collect::<Vec<_>>(), |_| false);
         let percent = (100.0 * self.figures.done as f64 / time.as_secs_f64() / highest) as usize;
         self.require(TIMELY_PERCENT_MIN <= percent, &format!("timely replies are {percent} % of the highest rate"))?;
-        self.require_one_read(before)
+        if puts == Permille(0) {
+            self.require_one_read(before)?;
+        }
+        let program = self.start(Load { pace: Pace::Rate((highest / 2.0) as u32), ..load }, probe);
+        self.world.run(WARM_UP + probe + load.timeout, |_| false)?;
+        let after = Figures::of(&self.world.samples(program), |_| false);
+        let has_recovered = after.failed == 0 && after.get_p99.max(after.put_p99) < 2 * P99_MAX;
+        self.require(has_recovered, &format!("half a second after the overload: {after:?}"))
     }
 
     /// Sends gets while all disks are equally late.
