@@ -85,6 +85,7 @@ impl Insight {
 
     fn each_second(&self, node: &Node, second: u64) {
         self.rest.callers.end_second();
+        node.set_port_overloaded(self.rest.was_overloaded_within(2 * SECOND));
         commands::record_first_uses(self, node);
         commands::record_link_requests(self, node);
         if second % TREND_INTERVAL.as_secs() == TREND_INTERVAL.as_secs() - 1 {

@@ -70,6 +70,8 @@ pub(crate) struct LocalNode {
     /// True if this node has no cluster key in common with other members; see [`Trouble::ClusterKeyApart`]. Set by the
     /// admin service.
     pub(crate) is_key_apart: AtomicBool,
+    /// True if the port for REST and gRPC has lately refused requests because of overload.
+    pub(crate) is_port_overloaded: AtomicBool,
     /// Two timestamps from [`BackupAge`]: when the last complete backup started (`good_at`), and when the next one
     /// becomes overdue (`overdue_at`). The admin service, which makes the backups, sets them.
     pub(crate) backup_age: [AtomicU64; 2],
@@ -156,6 +158,7 @@ impl LocalNode {
             certificate: Arc::clone(&config.certificate),
             proof: ClusterProof::new(config.cluster_keys.as_ref()),
             is_key_apart: AtomicBool::new(false),
+            is_port_overloaded: AtomicBool::new(false),
             backup_age: Default::default(),
             move_progress: Default::default(),
         }
@@ -171,12 +174,16 @@ impl LocalNode {
         BackupAge { good_at, overdue_at }
     }
 
-    /// Returns the node's security-related health problems at the time `unix_millis`: an expired certificate, or no
-    /// cluster key in common with other members.
+    /// Returns the troubles that belong to no shard, at the time `unix_millis`.
     pub(crate) fn troubles(&self, unix_millis: u64) -> Troubles {
         let is_expired = self.certificate.expires_at().is_some_and(|at| at < unix_millis / 1000);
         let is_apart = self.is_key_apart.load(Ordering::Relaxed);
-        let found = [(Trouble::CertificateExpired, is_expired), (Trouble::ClusterKeyApart, is_apart)];
+        let is_overloaded = self.is_port_overloaded.load(Ordering::Relaxed);
+        let found = [
+            (Trouble::CertificateExpired, is_expired),
+            (Trouble::ClusterKeyApart, is_apart),
+            (Trouble::Overloaded, is_overloaded),
+        ];
         found.into_iter().filter_map(|(trouble, is_there)| is_there.then_some(trouble)).collect()
     }
 }

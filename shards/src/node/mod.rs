@@ -116,6 +116,11 @@ impl Node {
         self.local.is_key_apart.store(is_apart, std::sync::atomic::Ordering::Relaxed);
     }
 
+    /// Records whether the port for REST and gRPC is overloaded, which the node then reports as a trouble.
+    pub fn set_port_overloaded(&self, is_overloaded: bool) {
+        self.local.is_port_overloaded.store(is_overloaded, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// Records the age of the last complete backup, which the node reports in its status and to clients.
     pub fn set_backup_age(&self, age: rondo_protocol::topology::BackupAge) {
         for (stored, time) in self.local.backup_age.iter().zip([age.good_at, age.overdue_at]) {

@@ -121,6 +121,16 @@ pub(super) const REQUESTS: &[Family] = &[
         Shard(|s| s.report.admission_limit.into()),
     ),
     counter(
+        "rondo_reads_abandoned_total",
+        "Reads of other nodes that were dropped, because their coordinator had stopped waiting",
+        Shard(|s| s.stats.reads_abandoned),
+    ),
+    counter(
+        "rondo_replica_writes_deferred_total",
+        "Times that a slow write sent no further copies, because their budget was used up",
+        Shard(|s| s.stats.copies_deferred),
+    ),
+    counter(
         "rondo_reads_shared_total",
         "Reads that shared the result of a concurrent read of the same key",
         Shard(|s| s.stats.reads_shared),
@@ -198,6 +208,11 @@ pub(super) const CONNECTIONS: &[Family] = &[
         "rondo_rest_connections_evicted_total",
         "Connections to the REST port closed to admit new ones",
         Node(|scrape| scrape.rest.evicted() as f64),
+    ),
+    counter(
+        "rondo_rest_requests_shed_total",
+        "REST and gRPC requests that were refused because their port was overloaded",
+        Node(|scrape| scrape.rest.overload_refusals() as f64),
     ),
     counter(
         "rondo_rest_answers_total",
