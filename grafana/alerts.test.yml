@@ -20,6 +20,7 @@ tests:
       - { series: 'rondo_request_latency_seconds_count{job="rondo", instance="n1", operation="get"}', values: "0+100000x600" }
       - { series: 'rondo_request_latency_seconds_bucket{job="rondo", instance="n1", operation="get", le="0.01"}', values: "0+99900x600" }
       - { series: 'rondo_vnodes_below_quorum{job="rondo", instance="n1"}', values: "0x600" }
+      - { series: 'rondo_shard_headroom_ratio{job="rondo", instance="n1", shard="0"}', values: "0.5x100 0x20 0.5x480" } # an import
       - { series: 'rondo_cover_misses_total{job="rondo", instance="n1", shard="0"}', values: "0x600" }
       - { series: 'rondo_repair_cursor_misses_total{job="rondo", instance="n1", shard="0"}', values: "0x600" }
       - { series: 'rondo_shard_silence_seconds{job="rondo", instance="n1", shard="0"}', values: "0.01x100 0.4 0.01x500" }
@@ -218,6 +219,14 @@ tests:
     promql_expr_test:
       - { expr: *all, eval_time: 6m, exp_samples: [] }
       - { expr: *all, eval_time: 20m, exp_samples: [{ labels: '{alertname="RondoOverloaded"}', value: 1 }] }
+
+  - name: a shard is near its capacity for an hour
+    interval: 15s
+    input_series:
+      - { series: 'rondo_shard_headroom_ratio{job="rondo", instance="n1", shard="0"}', values: "0.1x240" }
+    promql_expr_test:
+      - { expr: *all, eval_time: 10m, exp_samples: [] }
+      - { expr: *all, eval_time: 20m, exp_samples: [{ labels: '{alertname="RondoHeadroomLow"}', value: 1 }] }
 
   - name: a clock was ahead and has been set back
     interval: 15s

@@ -138,6 +138,15 @@ groups:
           description: "The core did not run for {{ $value | humanizeDuration }}; other replicas had to serve its keys."
           runbook: docs/alerts.md#a-core-is-stalled
 
+      - alert: RondoHeadroomLow
+        expr: avg_over_time(rondo_shard_headroom_ratio[15m]) < 0.15
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }}: shard {{ $labels.shard }} is near its capacity"
+          description: "{{ $value | humanizePercentage }} of it is free. Add CPU or nodes, or limit the largest senders."
+          runbook: docs/alerts.md#a-node-is-overloaded
+
       - alert: RondoOverloaded
         expr: rondo_trouble{trouble="overloaded"} == 1
         for: 2m

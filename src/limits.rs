@@ -340,3 +340,5 @@ pub(crate) const MEMBER_LINK_WITHIN: Duration = Duration::from_secs(5);
 pub(crate) const SIZE_SAMPLE_PAGES_MAX: usize = 8;
 /// The time for those pages, on a link of 10 Mbit/s.
 pub(crate) const SIZE_SAMPLE_WITHIN: Duration = Duration::from_secs(8);
+/// The seconds between two readings of the CPU quota, which take a few small files.
+pub(crate) const QUOTA_READ_SECONDS: u64 = 5;

@@ -34,7 +34,7 @@ use rondo_shards::{IntervalTimer, Node, NodeConfig};
 use crate::api::RestTotals;
 use crate::calls::Question;
 use crate::jobs::Jobs;
-use crate::limits::TREND_INTERVAL;
+use crate::limits::{QUOTA_READ_SECONDS, TREND_INTERVAL};
 use crate::live_settings::LiveSettings;
 use crate::restart::member::Restarter;
 use crate::supervisor::Lifecycle;
@@ -86,6 +86,9 @@ impl Insight {
     fn each_second(&self, node: &Node, second: u64) {
         self.rest.callers.end_second();
         node.set_port_overloaded(self.rest.was_overloaded_within(2 * SECOND));
+        if second.is_multiple_of(QUOTA_READ_SECONDS) {
+            node.read_cpu_quota();
+        }
         commands::record_first_uses(self, node);
         commands::record_link_requests(self, node);
         if second % TREND_INTERVAL.as_secs() == TREND_INTERVAL.as_secs() - 1 {

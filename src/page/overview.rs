@@ -72,6 +72,7 @@ impl Memory {
                 shard: shard.shard.0,
                 core: shard.core,
                 busy_share: load.map_or(0.0, |core| (core.load * 1000.0).round() / 1000.0),
+                headroom: Some((shard.report.headroom * 100.0).round() / 100.0),
                 requests_per_second: load.map_or(0, |core| core.requests_per_second.round() as u64),
                 connections: shard.connections,
             }

@@ -22,20 +22,28 @@ const CPU_PERIOD: &str = "cpu.cfs_period_us";
 /// Returns the number of cores that the cgroup CPU quota lets the process keep busy, rounded down but at least 1.
 /// Returns `None` if there is no quota.
 pub fn cores_of_quota() -> Option<usize> {
+    cpu_quota().map(whole_cores)
+}
+
+fn whole_cores(cores: f64) -> usize {
+    (cores as usize).max(1)
+}
+
+/// The CPU quota of the process in cores, if it has one.
+pub(super) fn cpu_quota() -> Option<f64> {
     let quota = |file: String| {
         let text = read_limit(&file)?;
         let period = || read_limit(&format!("{}{CPU_PERIOD}", file.strip_suffix(CPU.legacy)?));
         cores_of(&if file.ends_with(CPU.legacy) { format!("{text} {}", period()?) } else { text })
     };
-    limit_files(&own_groups(), &CPU).into_iter().filter_map(quota).min()
+    limit_files(&own_groups(), &CPU).into_iter().filter_map(quota).min_by(f64::total_cmp)
 }
 
-/// Parses a cgroup CPU limit, written as a quota followed by a period. Returns the quota divided by the period: a whole
-/// number of CPU cores, at least one.
-fn cores_of(text: &str) -> Option<usize> {
+/// Parses a cgroup CPU limit, written as a quota followed by a period. Returns the quota divided by the period.
+fn cores_of(text: &str) -> Option<f64> {
     let mut numbers = text.split_whitespace().map(|word| word.parse::<u64>().ok().filter(|number| *number > 0));
     let (quota, period) = (numbers.next()??, numbers.next()??);
-    usize::try_from(quota / period).ok().map(|cores| cores.max(1))
+    Some(quota as f64 / period as f64)
 }
 
 /// Returns the cgroups of this process, in the format of `/proc/self/cgroup`.
@@ -105,7 +113,7 @@ mod tests {
             ("99999999999999999999999 1", None),
             ("many some", None),
         ] {
-            assert_eq!(cores_of(text), cores, "{text:?}");
+            assert_eq!(cores_of(text).map(whole_cores), cores, "{text:?}");
         }
     }
 }

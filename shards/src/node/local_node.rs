@@ -3,7 +3,7 @@
 use core::num::NonZeroU16;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use rondo_driver::clients::{NodeFacts, RedisRules};
 use rondo_driver::{RedisReach, host_and_port};
@@ -72,6 +72,8 @@ pub(crate) struct LocalNode {
     pub(crate) is_key_apart: AtomicBool,
     /// True if the port for REST and gRPC has lately refused requests because of overload.
     pub(crate) is_port_overloaded: AtomicBool,
+    /// The CPU quota of the process, in thousandths of a core.
+    pub(crate) quota_millicores: AtomicU32,
     /// Two timestamps from [`BackupAge`]: when the last complete backup started (`good_at`), and when the next one
     /// becomes overdue (`overdue_at`). The admin service, which makes the backups, sets them.
     pub(crate) backup_age: [AtomicU64; 2],
@@ -159,6 +161,7 @@ impl LocalNode {
             proof: ClusterProof::new(config.cluster_keys.as_ref()),
             is_key_apart: AtomicBool::new(false),
             is_port_overloaded: AtomicBool::new(false),
+            quota_millicores: AtomicU32::new(u32::MAX),
             backup_age: Default::default(),
             move_progress: Default::default(),
         }
@@ -172,6 +175,11 @@ impl LocalNode {
     pub(crate) fn backup_age(&self) -> BackupAge {
         let [good_at, overdue_at] = self.backup_age.each_ref().map(|time| time.load(Ordering::Relaxed));
         BackupAge { good_at, overdue_at }
+    }
+
+    /// The CPU quota of the process in cores. It is huge if there is none.
+    pub(crate) fn cpu_quota(&self) -> f64 {
+        f64::from(self.quota_millicores.load(Ordering::Relaxed)) / 1000.0
     }
 
     /// Returns the troubles that belong to no shard, at the time `unix_millis`.

@@ -116,6 +116,12 @@ impl Node {
         self.local.is_key_apart.store(is_apart, std::sync::atomic::Ordering::Relaxed);
     }
 
+    /// Reads the CPU quota of the process, which may change while it runs. The headroom of the shards depends on it.
+    pub fn read_cpu_quota(&self) {
+        let millicores = control_group::cpu_quota().map_or(u32::MAX, |cores| (1000.0 * cores) as u32);
+        self.local.quota_millicores.store(millicores, std::sync::atomic::Ordering::Relaxed);
+    }
+
     /// Records whether the port for REST and gRPC is overloaded, which the node then reports as a trouble.
     pub fn set_port_overloaded(&self, is_overloaded: bool) {
         self.local.is_port_overloaded.store(is_overloaded, std::sync::atomic::Ordering::Relaxed);

@@ -19,6 +19,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use flume::Sender;
+use rondo_driver::admission::limits::COST_BYTES;
 use rondo_driver::calls::CallAnswer;
 use rondo_driver::clients::{Clients, Destination, ScriptCall, busy};
 use rondo_driver::{HousekeepingTask, LogTask, Output, Outputs, ReadId, WriterTask};
@@ -245,7 +246,7 @@ impl Reactor {
     pub(crate) fn end_turn(&mut self) {
         self.turn.close();
         self.process_postponed();
-        self.turn.reset_counts();
+        let received_bytes = self.turn.reset_counts();
         self.drive(|driver, now, out| driver.end_turn(now, out));
         self.device_reader.submit();
         self.flush_mesh();
@@ -255,7 +256,7 @@ impl Reactor {
         if self.driver.wants_device(self.now) {
             self.device.try_with(|limiter, device_now| self.driver.share_device(self.now, limiter, device_now));
         }
-        self.measure();
+        self.measure(received_bytes);
     }
 
     /// The shard of this node that owns a key.
@@ -384,9 +385,12 @@ impl Reactor {
         self.refused = refused;
     }
 
-    fn measure(&mut self) {
+    fn measure(&mut self, received_bytes: usize) {
         let now = self.local.clock.instant();
-        self.counters.long_turns += u64::from(self.turn_meter.end(self.index, now - self.now.instant));
-        self.clients.measure(now);
+        let wall = now - self.now.instant;
+        let long = self.turn_meter.end(self.index, wall);
+        self.counters.long_turns += u64::from(long.is_some());
+        let steps = self.clients.measure(now) + self.driver.take_steps() + (received_bytes / COST_BYTES) as u64;
+        self.seconds.on_turn(steps, long.unwrap_or(wall));
     }
 }

@@ -6,10 +6,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use rondo_driver::Shard;
+use rondo_driver::admission::Headroom;
 use rondo_driver::clients::limits::SECONDS_KEPT;
 use rondo_driver::clients::{ClientSecond, Clients};
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Instant;
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::limits::{LATE_PEERS_KEPT, SECOND};
 use crate::runtime::DeviceTimes;
@@ -21,6 +23,8 @@ pub struct ShardSecond {
     pub clients: Arc<ClientSecond>,
     pub work: ShardWork,
     pub is_overloaded: bool,
+    /// The share of the capacity that was free in this second and the few before it.
+    pub headroom: f64,
     /// The peers whose messages were most late, and by how much.
     pub late_peers: Vec<(NodeId, Duration)>,
 }
@@ -53,6 +57,9 @@ pub(crate) struct Seconds {
     recent: VecDeque<Arc<ShardSecond>>,
     /// The work up to the end of the last second.
     total: ShardWork,
+    /// The CPU time of the whole process up to then.
+    process_cpu: Duration,
+    headroom: Headroom,
 }
 
 impl ShardWork {
@@ -83,7 +90,18 @@ impl ShardWork {
 
 impl Seconds {
     pub(crate) fn new(shard: ShardIndex, log_times: Arc<DeviceTimes>, slow_after: Duration) -> Seconds {
-        Seconds { shard, log_times, slow_after, recent: VecDeque::new(), total: ShardWork::default() }
+        let (recent, total, process_cpu, headroom) = Default::default();
+        Seconds { shard, log_times, slow_after, recent, total, process_cpu, headroom }
+    }
+
+    #[inline]
+    pub(crate) fn on_turn(&mut self, steps: u64, cpu: Duration) {
+        self.headroom.on_turn(steps, cpu);
+    }
+
+    /// The headroom as of the last second.
+    pub(crate) fn headroom(&self) -> f64 {
+        self.recent.back().map_or(1.0, |last| last.headroom)
     }
 
     pub(crate) fn set_slow_after(&mut self, slow_after: Duration) {
@@ -95,8 +113,16 @@ impl Seconds {
         self.recent.iter().rev().take_while(|second| time < second.clients.ended).cloned().collect()
     }
 
-    /// Ends the current second if it has lasted that long, and logs its slow requests.
-    pub(crate) fn end_if_due(&mut self, now: Instant, driver: &mut Shard, clients: &mut Clients, load: &Load) {
+    /// Ends the current second if it has lasted that long, and logs its slow requests. `quota` is the CPU quota of the
+    /// process, in cores.
+    pub(crate) fn end_if_due(
+        &mut self,
+        now: Instant,
+        driver: &mut Shard,
+        clients: &mut Clients,
+        load: &Load,
+        quota: f64,
+    ) {
         if !self.is_due(now) {
             return;
         }
@@ -115,7 +141,22 @@ impl Seconds {
         if is_overloaded && self.recent.back().is_none_or(|last| !last.is_overloaded) {
             slow_requests::log_overload(self.shard, &second);
         }
-        self.record(ShardSecond { clients: second, work, is_overloaded, late_peers });
+        let available = (second.ended - second.begun).mul_f64(self.available_share(work, quota));
+        let estimate = self.headroom.end_second(available);
+        let headroom = if is_overloaded { 0.0 } else { estimate };
+        self.record(ShardSecond { clients: second, work, is_overloaded, headroom, late_peers });
+    }
+
+    /// The share of a core that the shard can get, if all threads and all other processes keep their proportions.
+    fn available_share(&mut self, work: ShardWork, quota: f64) -> f64 {
+        let time = clock_gettime(ClockId::ProcessCPUTime);
+        let total = Duration::new(time.tv_sec as u64, time.tv_nsec as u32);
+        let of_process = total.saturating_sub(core::mem::replace(&mut self.process_cpu, total));
+        if work.running.is_zero() {
+            return quota.min(1.0);
+        }
+        let of_core = work.running.div_duration_f64(work.running + work.waiting);
+        of_core.min(quota * work.running.div_duration_f64(of_process.max(work.running)))
     }
 
     /// True if the current second has lasted that long at `now`.

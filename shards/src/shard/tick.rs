@@ -149,7 +149,7 @@ impl Reactor {
             });
         }
         self.report_quota_use();
-        self.seconds.end_if_due(now, &mut self.driver, &mut self.clients, &self.ticks.load);
+        self.seconds.end_if_due(now, &mut self.driver, &mut self.clients, &self.ticks.load, self.local.cpu_quota());
         if now - self.ticks.last_report >= REPORT_INTERVAL {
             self.ticks.last_report = now;
             self.sweep();
@@ -200,6 +200,7 @@ impl Reactor {
         let io = IoStatus {
             counters: self.total_counters(),
             links: self.peers.link_statuses(&self.driver),
+            headroom: self.seconds.headroom(),
             script_troubles: self.scripts.troubles(self.now.instant),
         };
         self.reporter.report(self.now, &mut self.driver, &mut self.clients, io);

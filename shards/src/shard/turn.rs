@@ -55,9 +55,10 @@ impl Turn {
         self.is_open = false;
     }
 
+    /// Resets the counts, and returns the received bytes.
     #[inline]
-    pub(super) fn reset_counts(&mut self) {
-        self.received_bytes = 0;
+    pub(super) fn reset_counts(&mut self) -> usize {
         self.requests = 0;
+        core::mem::take(&mut self.received_bytes)
     }
 }

@@ -94,19 +94,15 @@ impl TurnMeter {
         self.work |= work.bit();
     }
 
-    /// Ends a turn that has taken `wall` by the wall clock. Returns true if it was long.
+    /// Ends a turn that has taken `wall` by the wall clock. Returns its CPU time if it was long.
     #[inline]
-    pub(super) fn end(&mut self, shard: ShardIndex, wall: Duration) -> bool {
+    pub(super) fn end(&mut self, shard: ShardIndex, wall: Duration) -> Option<Duration> {
         self.valid_for = self.valid_for.saturating_sub(wall);
-        let is_long = LONG_TURN < wall;
-        if is_long {
-            self.end_long(shard, wall);
-        }
-        is_long
+        (LONG_TURN < wall).then(|| self.end_long(shard, wall))
     }
 
     #[cold]
-    fn end_long(&mut self, shard: ShardIndex, wall: Duration) {
+    fn end_long(&mut self, shard: ShardIndex, wall: Duration) -> Duration {
         let cpu = thread_cpu().saturating_sub(self.cpu).min(wall);
         self.longest = self.longest.max(cpu);
         let (shard, cpu_us) = (shard.0, cpu.as_micros() as u64);
@@ -117,6 +113,7 @@ impl TurnMeter {
         } else if 2 * LONG_TURN < cpu {
             tracing::debug!(shard, cpu_us, work = self.words(), "a long turn of the event loop has delayed requests");
         }
+        cpu
     }
 
     pub(super) fn longest(&self) -> Duration {
@@ -146,7 +143,7 @@ mod tests {
         meter.begin();
         [TurnWork::Report, TurnWork::Clients].into_iter().for_each(|work| meter.note(work));
         while thread_cpu() < meter.cpu + LONG_TURN {}
-        assert!(meter.end(ShardIndex(0), waited));
+        assert!(meter.end(ShardIndex(0), waited).is_some());
         assert!((LONG_TURN..=thread_cpu()).contains(&meter.longest()), "{meter:?}");
         assert_eq!(meter.words(), "client requests, the status report");
     }
@@ -157,7 +154,7 @@ mod tests {
         let [first, second, third] = [(); 3].map(|()| {
             meter.begin();
             while thread_cpu() == meter.cpu {}
-            assert!(!meter.end(ShardIndex(0), TURN_TIME_PER_CPU_READING / 2));
+            assert!(meter.end(ShardIndex(0), TURN_TIME_PER_CPU_READING / 2).is_none());
             meter.cpu
         });
         assert!(first == second && second < third);

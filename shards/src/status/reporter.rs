@@ -36,6 +36,7 @@ pub(crate) struct Reporter {
 pub(crate) struct IoStatus {
     pub(crate) counters: IoCounters,
     pub(crate) links: Vec<LinkStatus>,
+    pub(crate) headroom: f64,
     pub(crate) script_troubles: Troubles,
 }
 
@@ -47,7 +48,7 @@ impl Reporter {
 
     /// Publishes a new status report of the shard, for other threads to read.
     pub(crate) fn report(&mut self, now: Now, driver: &mut Shard, clients: &mut Clients, io: IoStatus) {
-        let IoStatus { counters, links, script_troubles } = io;
+        let IoStatus { counters, links, headroom, script_troubles } = io;
         let stats = driver.core().stats();
         self.watch.set_sync(self.catch_up.look(&stats, now.instant));
         self.log_sync_change(now, driver);
@@ -79,6 +80,7 @@ impl Reporter {
             storage: *driver.counters(),
             admission: driver.admission_counters(),
             admission_limit: driver.admission_limit(),
+            headroom,
             counters,
             connections: clients.len(),
             clients: *clients.counters(),

@@ -52,6 +52,8 @@ pub struct ShardReport {
     pub admission: rondo_driver::admission::AdmissionCounters,
     /// The limit on the cost of started requests, in small requests.
     pub admission_limit: u32,
+    /// The share of the capacity that is free.
+    pub headroom: f64,
     /// Counters for sockets, connections to peers and turns.
     pub counters: IoCounters,
     pub connections: usize,

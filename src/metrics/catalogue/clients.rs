@@ -116,6 +116,13 @@ pub(super) const REQUESTS: &[Family] = &[
         Shard(|s| s.report.admission.delayed),
     ),
     gauge(
+        "rondo_shard_headroom_ratio",
+        "Estimated share of the shard's capacity that is free, from 0 to 1",
+        Each(&["shard"], |scrape, samples| {
+            scrape.status.shards.iter().for_each(|shard| samples.add(&[&shard.shard.0], shard.report.headroom));
+        }),
+    ),
+    gauge(
         "rondo_admission_limit",
         "Small requests that the shard may have in progress; it falls while they are slow",
         Shard(|s| s.report.admission_limit.into()),

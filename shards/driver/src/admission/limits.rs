@@ -62,3 +62,7 @@ pub const OVERLOAD_SECONDS_MIN: u32 = 2;
 pub const OVERLOAD_DELAY_MIN: Duration = Duration::from_millis(250);
 /// A shard lacks CPU if it runs or waits for its core for this share of the time.
 pub const OVERLOAD_RUNNABLE_PERCENT: u8 = 70;
+/// The weight that earlier seconds keep in each second, for the headroom: in the rate of steps, and in their cost. Large
+/// turns are rare at a moderate load, so the cost is remembered for longer.
+pub const STEP_RATE_KEPT: f64 = 0.6;
+pub const STEP_COST_KEPT: f64 = 0.9;

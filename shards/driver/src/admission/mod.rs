@@ -25,6 +25,7 @@
 //! 3. The cost in progress is zero whenever the core has no request. `Shard::end_turn` asserts this.
 
 mod claim;
+mod headroom;
 mod limit;
 pub mod limits;
 mod queue;
@@ -45,6 +46,7 @@ use rondo_protocol::wire::request::{Action, Condition, DataRequest};
 use crate::clients::busy;
 use crate::output::{Output, Outputs};
 pub(crate) use claim::Claim;
+pub use headroom::Headroom;
 use limit::AdaptiveLimit;
 use limits::{
     ACCEPT_BACKLOG_LASTS, ACCEPT_PAUSE_MAX, ACCEPT_PAUSE_MIN, BURST_TOLERATED, CONGESTED_AFTER, CONGESTED_LIMIT_MAX,

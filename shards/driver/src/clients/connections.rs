@@ -280,10 +280,13 @@ impl Connections {
         }
     }
 
-    /// Records the latencies of the replies produced since this function was last called.
-    pub(super) fn measure(&mut self, now: Instant) {
+    /// Records the latencies of the replies produced since this function was last called, and returns their number.
+    pub(super) fn measure(&mut self, now: Instant) -> u64 {
+        let mut replies = 0;
         for Answered { keyspace, kind, arrived, count } in self.answered.drain(..) {
             self.answers.record(keyspace, kind, now - arrived, count);
+            replies += u64::from(count);
         }
+        replies
     }
 }

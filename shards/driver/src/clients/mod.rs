@@ -314,9 +314,10 @@ impl Clients {
         Some(client)
     }
 
-    /// Records the latencies of the replies produced since this function was last called. Call it after sending them.
-    pub fn measure(&mut self, now: Instant) {
-        self.connections.measure(now);
+    /// Records the latencies of the replies produced since this function was last called, and returns their number.
+    /// Call it after sending them.
+    pub fn measure(&mut self, now: Instant) -> u64 {
+        self.connections.measure(now)
     }
 
     /// Handles a half-close by the client, which still gets the replies to its requests.

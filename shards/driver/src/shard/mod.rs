@@ -109,6 +109,8 @@ pub struct Shard {
     counters: StoreCounters,
 
     admission: AdmissionControl,
+    /// The requests and messages of peers since [`Shard::take_steps`].
+    steps: u64,
     core: ShardCore,
     effects: Effects,
     follow_ups: VecDeque<Event>,
@@ -212,6 +214,7 @@ impl Shard {
         let mut shard = Shard {
             index,
             admission: AdmissionControl::default(),
+            steps: 0,
             core,
             store,
             device_reads: DeviceReads::default(),

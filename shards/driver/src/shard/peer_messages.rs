@@ -33,6 +33,7 @@ impl Shard {
         let mut decoded = Ok(true);
         while let Ok(true) = decoded {
             decoded = decode_some(version, said, &mut heard);
+            self.steps += heard.len() as u64;
             self.fetch_ahead_for(&heard);
             if let Some((stamp, _)) = heard.first() {
                 self.link_delays.on_message((link, from.node), stamp.clock, now.instant);

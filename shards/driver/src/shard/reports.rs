@@ -60,6 +60,12 @@ impl Shard {
         self.admission.counters()
     }
 
+    /// Returns the number of requests and of peers' messages since the last call, for the [`Headroom`](crate::admission::Headroom).
+    #[inline]
+    pub fn take_steps(&mut self) -> u64 {
+        core::mem::take(&mut self.steps)
+    }
+
     /// The limit on the cost of started requests, in small requests.
     pub fn admission_limit(&self) -> u32 {
         self.admission.limit()

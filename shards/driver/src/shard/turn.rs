@@ -22,6 +22,7 @@ impl Shard {
 
     /// Handles a client request: answers it from memory, passes it to the core, or lets it wait for admission.
     pub fn handle_request(&mut self, now: Now, request: ClientRequest, out: &mut Outputs) {
+        self.steps += 1;
         let own = match self.read_own_copy(now, &request) {
             FromMemory::Reply(reply) => {
                 let timings = RequestTimings::at_once(now.instant);

@@ -214,8 +214,16 @@ fn member_table(members: &[MemberLoad], cluster: &ClusterLook) -> Table {
 }
 
 fn core_table(cores: &[CoreUse]) -> Table {
-    Table::of(["shard", "core", "busy", "req/s", "connections"], cores, |core| {
-        cells![core.shard, or_unknown(core.core), percent(core.busy_share), core.requests_per_second, core.connections]
+    Table::of(["shard", "core", "busy", "headroom", "req/s", "connections"], cores, |core| {
+        let headroom = or_unknown(core.headroom.map(percent));
+        cells![
+            core.shard,
+            or_unknown(core.core),
+            percent(core.busy_share),
+            headroom,
+            core.requests_per_second,
+            core.connections
+        ]
     })
 }
 
@@ -247,6 +255,7 @@ mod tests {
             shard,
             core: Some(shard.into()),
             busy_share: f64::from(shard) / 16.0,
+            headroom: Some(0.5),
             requests_per_second: 1,
             connections: 1,
         };

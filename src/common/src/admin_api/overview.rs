@@ -50,6 +50,9 @@ pub struct CoreUse {
     #[serde(deserialize_with = "nullable")]
     pub core: Option<usize>,
     pub busy_share: f64,
+    /// The share of the capacity that is free. A node of 0.6.0 does not estimate it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub headroom: Option<f64>,
     pub requests_per_second: u64,
     pub connections: usize,
 }
