@@ -51,6 +51,9 @@ pub(crate) const TRANSFER_CHUNK_BYTES: usize = 4 * 1024 * 1024;
 /// The pauses between consecutive failed attempts of an import, export or restore, in milliseconds. Each attempt is
 /// limited by `--timeout`. Together, the attempts outlast a node restart.
 pub(crate) const TRANSFER_PAUSES_MILLIS: [u64; 11] = [50, 100, 200, 400, 550, 700, 800, 1600, 3200, 5000, 7000];
+/// How often each of these pauses is made for refusals of an overloaded cluster. Those may continue for over two minutes without
+/// any progress, which outlasts a spike. A cluster that stays busy is still reported.
+pub(crate) const TRANSFER_OVERLOAD_REPEATS: usize = 8;
 /// Maximum number of attempts to write a key in an import or restore. The pauses between them take 20 seconds.
 pub(crate) const TRANSFER_WRITE_ATTEMPTS_MAX: usize = TRANSFER_PAUSES_MILLIS.len() + 1;
 /// Maximum number of consecutive attempts of an export that read nothing. The pauses between them take 3 seconds. The

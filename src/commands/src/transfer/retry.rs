@@ -10,11 +10,9 @@ use std::time::Duration;
 use rondo_client::{Changed, Error, Refusal};
 use rondo_protocol::wire::quota::QuotaRefusal;
 
-use crate::limits::{TRANSFER_PAUSES_MILLIS, TRANSFER_READ_ATTEMPTS_MAX, TRANSFER_WRITE_ATTEMPTS_MAX};
-
-/// How often each pause is made for refusals of an overloaded cluster. Those may continue for over two minutes without
-/// any progress, which outlasts a spike. A cluster that stays busy is still reported.
-const OVERLOAD_REPEATS: usize = 8;
+use crate::limits::{
+    TRANSFER_OVERLOAD_REPEATS, TRANSFER_PAUSES_MILLIS, TRANSFER_READ_ATTEMPTS_MAX, TRANSFER_WRITE_ATTEMPTS_MAX,
+};
 
 /// Repeats failed attempts, with growing pauses and up to a limit.
 #[derive(Clone, Copy, Debug)]
@@ -94,7 +92,7 @@ impl Retrier {
 impl Attempts {
     pub(crate) fn current(&self) -> Attempt {
         let pause = self.pauses.get(self.failures).copied().map(Duration::from_millis);
-        let overload_pause = TRANSFER_PAUSES_MILLIS.get(self.overloads / OVERLOAD_REPEATS).copied();
+        let overload_pause = TRANSFER_PAUSES_MILLIS.get(self.overloads / TRANSFER_OVERLOAD_REPEATS).copied();
         Attempt { pause, overload_pause: overload_pause.map(Duration::from_millis) }
     }
 
