@@ -185,7 +185,7 @@ mod tests {
         for retrier in [Retrier::READS, Retrier::WRITES] {
             let (result, pauses) = run(retrier, vec![Err(busy.clone()); 1000]);
             assert_eq!(result, Err("busy"));
-            assert!(pauses.is_sorted() && Duration::from_secs(120) < pauses.iter().sum());
+            assert!(pauses.is_sorted() && Duration::from_secs(120) < pauses.iter().sum::<Duration>());
         }
     }
 
