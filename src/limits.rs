@@ -44,8 +44,10 @@ pub(crate) const HTTP_TURN_STARTS: usize = 16;
 pub(crate) const HTTP_TURN_REFUSALS: usize = 2 * HTTP_TURN_STARTS;
 /// The most refusals that wait for a turn: one for each connection. Further ones are sent at once.
 pub(crate) const HTTP_REFUSALS_QUEUED_MAX: usize = 2 * REST_PENDING.room;
-/// While requests wait, a batch, a TLS handshake and a delayed connection start only once in this many turns.
+/// While requests wait, a batch and a TLS handshake start only once in this many turns.
 pub(crate) const HTTP_TURNS_PER_BULK: u32 = 4;
+/// The time between two new connections while requests wait. Each further connection would be refused again and again.
+pub(crate) const HTTP_ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// An overloaded port lets the requests of this many turns wait, so that its thread is never idle.
 pub(crate) const HTTP_TURNS_QUEUED: usize = 2;
 /// The port is overloaded when all requests have waited this long for their start, throughout

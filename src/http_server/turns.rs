@@ -10,7 +10,7 @@
 //! | refusals | 32 | oldest first | wait |
 //! | batches | one, but in every fourth turn only while requests wait | oldest first | wait |
 //! | TLS handshakes | the same | newest first, because the oldest clients are about to give up | wait |
-//! | connections | any number, but like batches while refusals wait | oldest first | wait in the kernel |
+//! | connections | any number, but one in 100 ms while requests or refusals wait | oldest first | wait in the kernel |
 //!
 //! A refusal is cheap but not free: at many times the capacity, refusing at once would take all the time. A refusal
 //! that waits keeps its connection from sending more, and a connection that is not accepted costs nothing.
@@ -27,7 +27,8 @@ use tokio::task::yield_now;
 
 use super::overload::PortOverload;
 use crate::limits::{
-    HTTP_REFUSALS_QUEUED_MAX, HTTP_TURN_REFUSALS, HTTP_TURN_STARTS, HTTP_TURNS_PER_BULK, HTTP_TURNS_QUEUED,
+    HTTP_ACCEPT_PAUSE, HTTP_REFUSALS_QUEUED_MAX, HTTP_TURN_REFUSALS, HTTP_TURN_STARTS, HTTP_TURNS_PER_BULK,
+    HTTP_TURNS_QUEUED,
 };
 
 #[derive(Debug, Default)]
@@ -51,7 +52,7 @@ struct Queues {
     refusals: VecDeque<oneshot::Sender<()>>,
     batches: VecDeque<oneshot::Sender<()>>,
     /// One task accepts all connections.
-    connection: Option<oneshot::Sender<()>>,
+    connection: Option<(Instant, oneshot::Sender<()>)>,
     handshakes: Vec<oneshot::Sender<()>>,
     /// The requests that may still start in this turn.
     starts_left: usize,
@@ -103,7 +104,7 @@ impl Queues {
             NewWork::Request => take_one(&mut self.starts_left),
             NewWork::Refusal => take_one(&mut self.refusals_left) || HTTP_REFUSALS_QUEUED_MAX <= self.refusals.len(),
             NewWork::Batch | NewWork::Handshake => false,
-            NewWork::Connection => self.refusals.is_empty(),
+            NewWork::Connection => self.requests.is_empty() && self.refusals.is_empty(),
         };
         if may_start {
             return None;
@@ -112,7 +113,7 @@ impl Queues {
         match work {
             NewWork::Request => self.requests.push_back((now(), start)),
             NewWork::Refusal => self.refusals.push_back(start),
-            NewWork::Connection => self.connection = Some(start),
+            NewWork::Connection => self.connection = Some((now(), start)),
             NewWork::Batch => self.batches.push_back(start),
             NewWork::Handshake => self.handshakes.push(start),
         }
@@ -138,6 +139,11 @@ impl Queues {
         if is_drained {
             self.overload.on_drained();
         }
+        let has_time = is_drained && self.refusals.is_empty();
+        if let Some((_, start)) = self.connection.take_if(|(since, _)| has_time || *since + HTTP_ACCEPT_PAUSE <= now) {
+            // It fails only for the accepting task of a port that has closed.
+            let _ = start.send(());
+        }
         self.turns_without_bulk += 1;
         if is_drained || HTTP_TURNS_PER_BULK <= self.turns_without_bulk {
             self.start_bulk();
@@ -149,8 +155,8 @@ impl Queues {
         self.turns_without_bulk = 0;
         self.batches.retain(|start| !start.is_closed());
         self.handshakes.retain(|start| !start.is_closed());
-        for start in self.batches.pop_front().into_iter().chain(self.handshakes.pop()).chain(self.connection.take()) {
-            // It fails only for the accepting task of a port that has closed.
+        for start in self.batches.pop_front().into_iter().chain(self.handshakes.pop()) {
+            // The receiver is dropped only by this thread, and was just found open.
             let _ = start.send(());
         }
     }
@@ -301,12 +307,16 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_waits_only_while_refusals_do() {
+    fn a_connection_waits_only_while_requests_or_refusals_do_and_never_starves() {
         let (mut queues, now) = (Queues::default(), Instant::now());
         assert!(queues.enter(NewWork::Connection, || now).is_none());
         let _refusal = queues.enter(NewWork::Refusal, || now);
         let mut connection = queues.enter(NewWork::Connection, || now).expect("a refusal waits");
         assert!(!queues.begin_turn(now) && connection.try_recv().is_ok());
+        let _requests: Vec<_> = (0..1000).map(|_| queues.enter(NewWork::Request, || now)).collect();
+        let mut connection = queues.enter(NewWork::Connection, || now).expect("requests wait");
+        assert!((0..10).all(|_| queues.begin_turn(now) && connection.try_recv().is_err()));
+        assert!(queues.begin_turn(now + HTTP_ACCEPT_PAUSE) && connection.try_recv().is_ok());
     }
 
     #[test]

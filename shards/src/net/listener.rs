@@ -7,29 +7,32 @@
 //! connections may have closed in the meantime.
 
 use std::io;
+use std::time::{Duration, Instant};
 
 use super::{ListenerKind, Port, read_loop};
 use crate::limits::ACCEPT_RETRY_AFTER;
-use crate::runtime::{Listener, Stream, sleep, spawn_detached};
+use crate::runtime::{Listener, sleep, spawn_detached};
 use crate::shard::reactor::SharedReactor;
 use crate::shard::turn_meter::TurnWork;
 use rondo_driver::ShardPhase;
+use rondo_driver::admission::limits::ACCEPT_PAUSE_MIN;
 
 /// Accepts connections until the shard begins to shut down. The node then shuts the listener down, which wakes this
 /// task.
 pub(crate) async fn accept_loop(reactor: SharedReactor, port: Port, listener: Listener) {
-    let is_for_clients = port != Port::Framed(ListenerKind::Peers);
+    let mut accepted_at = Instant::now();
     loop {
-        let pause = reactor.with(|reactor| reactor.driver.accept_pause(reactor.now.instant));
-        if is_for_clients && !pause.is_zero() {
-            sleep(pause).await;
+        while pause_of(&reactor, port).is_some_and(|pause| accepted_at.elapsed() < pause) {
+            sleep(ACCEPT_PAUSE_MIN).await;
         }
         let accepted = listener.accept().await;
+        accepted_at = Instant::now();
         if reactor.with(|reactor| reactor.driver.phase() != ShardPhase::Serving) {
             return;
         }
         match accepted {
-            Ok(stream) if is_for_clients && is_abandoned(&reactor, &stream) => {}
+            // Nobody awaits the requests of a client that has given up while its connection was delayed.
+            Ok(stream) if pause_of(&reactor, port).is_some() && stream.is_closed_by_peer() => {}
             Ok(stream) => {
                 let arrival = reactor.turn(TurnWork::Connections, |reactor| match port {
                     Port::Framed(kind) => reactor.arrive(kind, stream),
@@ -47,9 +50,15 @@ pub(crate) async fn accept_loop(reactor: SharedReactor, port: Port, listener: Li
     }
 }
 
-/// True if the client has given up while its connection was delayed. Nobody awaits the requests that it has sent.
-fn is_abandoned(reactor: &SharedReactor, stream: &Stream) -> bool {
-    reactor.with(|reactor| reactor.driver.has_delayed_connections(reactor.now.instant)) && stream.is_closed_by_peer()
+/// The least time between two connections. A client of the binary protocol keeps a few connections for all its requests,
+/// and operators' commands use that port, so it has the shortest pause.
+fn pause_of(reactor: &SharedReactor, port: Port) -> Option<Duration> {
+    let pause = reactor.with(|reactor| reactor.driver.accept_pause(reactor.local.clock.instant()))?;
+    match port {
+        Port::Redis => Some(pause),
+        Port::Framed(ListenerKind::Clients) => Some(pause.min(ACCEPT_PAUSE_MIN)),
+        Port::Framed(ListenerKind::Peers) => None,
+    }
 }
 
 fn note_failure(reactor: &SharedReactor, error: &io::Error) {

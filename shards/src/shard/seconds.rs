@@ -137,12 +137,12 @@ impl Seconds {
         let before = core::mem::replace(&mut self.total, total);
         let work = total.combined(before, u64::saturating_sub, Duration::saturating_sub);
         let runnable = (work.running + work.waiting).div_duration_f64(second.ended - second.begun);
-        let is_overloaded = driver.end_second((100.0 * runnable) as u8);
+        let available = (second.ended - second.begun).mul_f64(self.available_share(work, quota));
+        let estimate = self.headroom.end_second(available);
+        let is_overloaded = driver.end_second((100.0 * runnable) as u8, estimate);
         if is_overloaded && self.recent.back().is_none_or(|last| !last.is_overloaded) {
             slow_requests::log_overload(self.shard, &second);
         }
-        let available = (second.ended - second.begun).mul_f64(self.available_share(work, quota));
-        let estimate = self.headroom.end_second(available);
         let headroom = if is_overloaded { 0.0 } else { estimate };
         self.record(ShardSecond { clients: second, work, is_overloaded, headroom, late_peers });
     }

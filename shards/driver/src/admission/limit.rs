@@ -34,6 +34,8 @@ pub(super) struct AdaptiveLimit {
     /// The least latency of the current period, and that of the previous one.
     base: [Duration; 2],
     period: u64,
+    /// True if many requests were in progress in the last round, and all were slow.
+    is_saturated: bool,
     /// The time that a write and a read should have left to be started.
     needed: [Duration; 2],
 }
@@ -61,6 +63,7 @@ impl Default for AdaptiveLimit {
             round: Round::default(),
             base: [BASE_MAX; 2],
             period: 0,
+            is_saturated: false,
             needed: [Duration::ZERO; 2],
         }
     }
@@ -120,6 +123,7 @@ impl AdaptiveLimit {
         self.round.trickled = now.instant;
         if self.in_progress == 0 {
             self.needed = [Duration::ZERO; 2];
+            self.is_saturated = false;
             self.set(self.cost_max.saturating_mul(2).min(LIMIT_CALM));
             self.begin_round(now.instant);
         } else if self.effective < self.in_progress + WEIGHT_MAX {
@@ -134,6 +138,10 @@ impl AdaptiveLimit {
 
     pub(super) fn cost_max(&self) -> u32 {
         self.cost_max
+    }
+
+    pub(super) fn is_saturated(&self) -> bool {
+        self.is_saturated
     }
 
     pub(super) fn in_progress(&self) -> u32 {
@@ -162,6 +170,7 @@ impl AdaptiveLimit {
         }
         // A congested shard has other requests to start, so a wider margin costs it nothing.
         let margin: u32 = if least < QUEUEING_TARGET / 2 { 2 } else { 4 };
+        self.is_saturated = LIMIT_MIN / 2 <= self.round.peak && QUEUEING_TARGET / 2 <= least;
         let is_busy = DEADLINES_CHECKED_FROM <= self.round.peak;
         self.needed = self.round.latencies.map(|(sum, count)| match sum.checked_div(count) {
             Some(mean) if is_busy => (margin * Duration::from_nanos(mean)).min(TIME_NEEDED_MAX),

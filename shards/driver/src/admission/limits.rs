@@ -43,14 +43,15 @@ pub const TIME_NEEDED_MAX: Duration = Duration::from_millis(500);
 pub const BURST_TOLERATED: Duration = Duration::from_millis(500);
 /// The number of waiting senders that are a crowd. Fewer are not refused, whatever their requests cost.
 pub const CROWD_SENDERS_MIN: usize = 32;
-/// How long a shard counts as crowded after that. Its queue empties for a moment whenever a large batch is answered.
-pub const CROWDED_FOR: Duration = Duration::from_millis(100);
-/// The pause before each new connection of a crowded shard grows with its queue, within this range. A hundred
+/// Fewer senders are a crowd if their requests wait this long. An import has fewer connections to one shard.
+pub const CROWD_PIPELINES_MIN: usize = 8;
+pub const CROWD_WAIT_MIN: Duration = Duration::from_millis(100);
+/// How long a shard counts as crowded after that. The kernel may still hold connections that the crowd has delayed.
+pub const CROWDED_FOR: Duration = Duration::from_secs(1);
+/// The pause before each new connection of a crowded shard grows with the wait in its queue, within this range. A hundred
 /// connections a second take about 1 % of a core, also with TLS.
 pub const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(10);
-pub const ACCEPT_PAUSE_MAX: Duration = Duration::from_millis(100);
-/// The time after a crowd in which the kernel may still hold connections that were delayed by it.
-pub const ACCEPT_BACKLOG_LASTS: Duration = Duration::from_secs(1);
+pub const ACCEPT_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The time between two searches of the queue for requests that run out of time.
 pub const EXPIRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of waiting requests. Further ones are refused as busy.
@@ -60,6 +61,9 @@ pub const OVERLOAD_SECONDS: u32 = 3;
 pub const OVERLOAD_SECONDS_MIN: u32 = 2;
 /// The mean wait for admission from which a shard does not keep up, although it refuses nothing.
 pub const OVERLOAD_DELAY_MIN: Duration = Duration::from_millis(250);
+/// A shard is full if it has at most this headroom, and many slow requests for this part of a second.
+pub const OVERLOAD_HEADROOM_MAX: f64 = 0.15;
+pub const OVERLOAD_SATURATED_MIN: Duration = Duration::from_millis(600);
 /// A shard lacks CPU if it runs or waits for its core for this share of the time.
 pub const OVERLOAD_RUNNABLE_PERCENT: u8 = 70;
 /// The weight that earlier seconds keep in each second, for the headroom: in the rate of steps, and in their cost. Large

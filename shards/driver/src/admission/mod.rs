@@ -14,7 +14,7 @@
 //! 2. Other requests wait. Their senders get equal shares by cost (`queue`).
 //! 3. A sender with a deep pipeline is only slowed down: its connection has a bounded number of requests in progress.
 //! 4. Other senders wait for each reply, so only their number grows with the load. If more of their requests wait than
-//!    the limit holds, for longer than [`BURST_TOLERATED`], the excess is refused as it arrives. The last ones in the fair
+//!    half the limit holds, for longer than [`BURST_TOLERATED`], the excess is refused as it arrives. The last ones in the fair
 //!    order are refused, so an expensive request goes before a cheap one.
 //! 5. A request that would probably end after its deadline is refused.
 //!
@@ -49,8 +49,8 @@ pub(crate) use claim::Claim;
 pub use headroom::Headroom;
 use limit::AdaptiveLimit;
 use limits::{
-    ACCEPT_BACKLOG_LASTS, ACCEPT_PAUSE_MAX, ACCEPT_PAUSE_MIN, BURST_TOLERATED, CONGESTED_AFTER, CONGESTED_LIMIT_MAX,
-    CROWD_SENDERS_MIN, CROWDED_FOR, EXPIRY_INTERVAL, WAITING_MAX,
+    ACCEPT_PAUSE_MAX, ACCEPT_PAUSE_MIN, BURST_TOLERATED, CONGESTED_AFTER, CONGESTED_LIMIT_MAX, CROWD_PIPELINES_MIN,
+    CROWD_SENDERS_MIN, CROWD_WAIT_MIN, CROWDED_FOR, EXPIRY_INTERVAL, WAITING_MAX,
 };
 use queue::{FairQueue, Priority};
 use strain::Strain;
@@ -62,6 +62,8 @@ pub(crate) struct AdmissionControl {
     excess: Excess,
     /// When a crowd of senders last waited.
     crowded_at: Option<Instant>,
+    /// A moving average of the waits of the requests that have started from the queue.
+    usual_wait: Duration,
     /// The time with a low limit, less the time with a higher one.
     congestion: Duration,
     ticked_at: Instant,
@@ -70,7 +72,7 @@ pub(crate) struct AdmissionControl {
     strain: Strain,
 }
 
-/// Whether more interactive requests wait than the limit holds.
+/// Whether more interactive requests wait than half the limit holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Excess {
     #[default]
@@ -142,6 +144,7 @@ impl AdmissionControl {
                 continue;
             }
             self.limit.on_start(Claim::of(request.origin));
+            self.usual_wait = (self.usual_wait * 31 + (now - since)) / 32;
             self.counters.delayed += 1;
             self.counters.delay_micros += (now - since).as_micros() as u64;
             return Some(request);
@@ -160,6 +163,10 @@ impl AdmissionControl {
     pub(crate) fn tick(&mut self, now: Now, out: &mut Outputs) {
         self.limit.tick(now);
         let passed = now.instant - core::mem::replace(&mut self.ticked_at, now.instant);
+        if self.queue.is_empty() {
+            self.usual_wait = self.usual_wait.saturating_sub(passed);
+        }
+        self.strain.on_tick(passed, self.limit.is_saturated());
         self.congestion = if self.limit.cost_max() <= CONGESTED_LIMIT_MAX {
             (self.congestion + passed).min(2 * CONGESTED_AFTER)
         } else {
@@ -176,8 +183,8 @@ impl AdmissionControl {
     }
 
     /// See [`Strain::end_second`].
-    pub(crate) fn end_second(&mut self, runnable_percent: u8) {
-        self.strain.end_second(self.counters, runnable_percent);
+    pub(crate) fn end_second(&mut self, runnable_percent: u8, headroom: f64) {
+        self.strain.end_second(self.counters, runnable_percent, headroom);
     }
 
     pub(crate) fn is_overloaded(&self) -> bool {
@@ -193,17 +200,16 @@ impl AdmissionControl {
         self.limit.lift();
     }
 
-    /// The pause before the next connection. While a crowd waits, further connections only add to the queue.
-    pub(crate) fn accept_pause(&self, now: Instant) -> Duration {
-        if self.crowded_at.is_none_or(|at| at + CROWDED_FOR <= now) {
-            return Duration::ZERO;
+    /// The least time between two new connections, if a crowd has just waited. They would only add to a queue, but clients
+    /// that connect for each request must keep the shard busy.
+    pub(crate) fn accept_pause(&self, now: Instant) -> Option<Duration> {
+        if self.crowded_at? + CROWDED_FOR <= now {
+            return None;
         }
-        (ACCEPT_PAUSE_MIN * 2 * self.queue.len() as u32 / self.limit.cost_max())
-            .clamp(ACCEPT_PAUSE_MIN, ACCEPT_PAUSE_MAX)
-    }
-
-    pub(crate) fn has_delayed_connections(&self, now: Instant) -> bool {
-        self.crowded_at.is_some_and(|at| now < at + ACCEPT_BACKLOG_LASTS)
+        if self.queue.is_empty() {
+            return Some(Duration::ZERO);
+        }
+        Some((4 * self.usual_wait).clamp(ACCEPT_PAUSE_MIN, ACCEPT_PAUSE_MAX))
     }
 
     pub(crate) fn is_congested(&self) -> bool {
@@ -230,12 +236,13 @@ impl AdmissionControl {
 
     /// Applies rule 4 to the requests that still wait after a turn.
     fn refuse_excess(&mut self, now: Instant, out: &mut Outputs) {
-        let allowed = u64::from(self.limit.cost_max());
-        if CROWD_SENDERS_MIN <= self.queue.senders() && allowed <= 2 * self.queue.len() as u64 {
+        let (allowed, senders) = (u64::from(self.limit.cost_max() / 2), self.queue.senders());
+        let has_many = CROWD_SENDERS_MIN <= senders && allowed <= 2 * self.queue.len() as u64;
+        if has_many || CROWD_PIPELINES_MIN <= senders && CROWD_WAIT_MIN <= self.usual_wait {
             self.crowded_at = Some(now);
             self.counters.crowded_turns += 1;
         }
-        let has_excess = allowed < self.queue.interactive_cost() && CROWD_SENDERS_MIN <= self.queue.senders();
+        let has_excess = allowed < self.queue.interactive_cost() && CROWD_SENDERS_MIN <= senders;
         self.excess = self.excess.after(has_excess, now);
         if !matches!(self.excess, Excess::Refused { .. }) {
             return;

@@ -95,7 +95,7 @@ impl Model {
             }
             self.take_refusals(out);
             if self.millis.is_multiple_of(1000) {
-                self.control.end_second(100);
+                self.control.end_second(100, 1.0);
             }
         }
     }
@@ -146,12 +146,14 @@ fn an_overloaded_shard_serves_its_capacity_quickly_for_minutes_and_recovers_at_o
         let figures = model.measure(60_000 / load, |model| model.send_alone(load * CAPACITY, 1));
         assert!((59_000 / load * CAPACITY) as usize <= figures.served, "{figures:?}");
         assert!(figures.slowest < MILLI * 100, "the base has followed the queue: {figures:?}");
-        assert!(model.control.is_overloaded() && !model.control.accept_pause(model.now().instant).is_zero());
+        assert!(
+            model.control.is_overloaded() && Some(Duration::ZERO) < model.control.accept_pause(model.now().instant)
+        );
         model.run(500, |model| model.send_alone(CAPACITY * 8 / 10, 1));
         let after = model.measure(2500, |model| model.send_alone(CAPACITY * 8 / 10, 1));
         assert!(after.refused == 0 && after.slowest < MILLI * 5, "{after:?}");
         assert!(!model.control.is_overloaded() && !model.control.is_congested());
-        assert!(model.control.accept_pause(model.now().instant).is_zero());
+        assert!(model.control.accept_pause(model.now().instant).is_none());
     }
 }
 
@@ -274,7 +276,33 @@ fn a_shard_that_waits_for_something_other_than_its_core_is_not_overloaded() {
     let (mut strain, mut counters) = (Strain::default(), AdmissionCounters::default());
     for (runnable_percent, is_overloaded) in [(10, false), (10, false), (100, false), (100, true)] {
         counters.writes_shed += 1000;
-        strain.end_second(counters, runnable_percent);
+        strain.end_second(counters, runnable_percent, 1.0);
         assert_eq!(strain.is_overloaded(), is_overloaded);
+    }
+}
+
+#[test]
+fn a_shard_without_headroom_is_overloaded_although_its_clients_limit_themselves() {
+    for (headroom, is_overloaded) in [(0.3, false), (0.0, true)] {
+        let mut strain = Strain::default();
+        for _ in 0..2 {
+            strain.on_tick(MILLI * 900, true);
+            strain.end_second(AdmissionCounters::default(), 100, headroom);
+        }
+        assert_eq!(strain.is_overloaded(), is_overloaded);
+    }
+}
+
+#[test]
+fn a_crowd_of_pipelines_delays_new_connections_and_one_import_does_not() {
+    for (pipelines, is_crowd) in [(4, false), (16, true)] {
+        let mut model = Model::new();
+        let claims = (0..pipelines).map(|index| Claim { connection: 2 + index, cost: 1, is_interactive: false });
+        claims.cycle().take(10_000).for_each(|claim| model.send(claim, get(Deadline::UNSAID)));
+        model.run(500, |_| ());
+        assert_eq!(Some(MILLI * 100) < model.control.accept_pause(model.now().instant), is_crowd);
+        // Clients that connect for each request would otherwise leave the shard idle.
+        model.run(600, |_| ());
+        assert_eq!(model.control.accept_pause(model.now().instant), is_crowd.then_some(Duration::ZERO));
     }
 }

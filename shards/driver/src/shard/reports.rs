@@ -73,8 +73,8 @@ impl Shard {
 
     /// Ends a second, in which the shard has run or waited for its core for `runnable_percent` of the time. Returns true
     /// if the shard is overloaded.
-    pub fn end_second(&mut self, runnable_percent: u8) -> bool {
-        self.admission.end_second(runnable_percent);
+    pub fn end_second(&mut self, runnable_percent: u8, headroom: f64) -> bool {
+        self.admission.end_second(runnable_percent, headroom);
         self.admission.is_overloaded()
     }
 
@@ -88,14 +88,9 @@ impl Shard {
         self.admission.is_congested()
     }
 
-    /// The pause before the next client connection is accepted. It is zero unless a crowd of clients waits.
-    pub fn accept_pause(&self, now: Instant) -> Duration {
+    /// The least time between two new client connections. `None` unless a crowd of clients has just waited.
+    pub fn accept_pause(&self, now: Instant) -> Option<Duration> {
         self.admission.accept_pause(now)
-    }
-
-    /// True if new connections may have waited in the kernel for longer than their clients.
-    pub fn has_delayed_connections(&self, now: Instant) -> bool {
-        self.admission.has_delayed_connections(now)
     }
 
     /// Sets the troubles that the shard's clients have met, and returns the former ones.
