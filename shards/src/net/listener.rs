@@ -1,6 +1,6 @@
 //! Accepts the connections of clients and peers. All listeners belong to shard 0.
 //!
-//! While many clients wait for the shard, new ones are accepted slowly. They would only be refused, and a connection
+//! While requests of a crowd of clients wait for the shard, new clients are accepted slowly. They would only be refused, and a connection
 //! costs more than a request. A client that has hung up meanwhile is not served. Peers are always accepted at once.
 //!
 //! After a failure, such as running out of file descriptors, the accepting task pauses and then retries, since other

@@ -235,6 +235,26 @@ fn a_refused_connection_and_a_closed_listener_are_reported() {
 }
 
 #[test]
+fn a_client_that_has_left_before_its_accept_is_recognised_behind_its_request() {
+    run(|| async {
+        let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
+        let address = socket.local_addr().expect("it is bound");
+        let [gone, _waiting] = [(); 2].map(|()| {
+            let mut client = TcpStream::connect(address).expect("it listens");
+            io::Write::write_all(&mut client, b"GET key\r\n").expect("it is open");
+            client
+        });
+        gone.shutdown(std::net::Shutdown::Both).expect("it is open");
+        let listener = Listener::new(socket).expect("it can be polled");
+        let first = listener.accept().await.expect("two are queued");
+        while !first.is_closed_by_peer() {
+            yield_now().await;
+        }
+        assert!(!listener.accept().await.expect("two are queued").is_closed_by_peer());
+    });
+}
+
+#[test]
 fn other_tasks_run_while_connections_wait_to_be_accepted() {
     run(|| async {
         let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");

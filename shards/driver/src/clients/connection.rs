@@ -90,6 +90,8 @@ pub(super) struct Connection {
     /// True if the connection's replies are held back for batching until
     /// [`Clients::release_replies`](super::Clients::release_replies) is called.
     pub(super) is_held: bool,
+    /// True if the connection starts no request, because it [rests](super::rests).
+    pub(super) is_resting: bool,
     /// True if the client wants to be served only by a primary.
     pub(super) needs_primary: bool,
     pub(super) stage: ConnectionStage,
@@ -153,6 +155,7 @@ impl Connection {
             is_behind: false,
             is_listed: false,
             is_held: false,
+            is_resting: false,
             needs_primary: false,
             stage: ConnectionStage::Serving,
         }
@@ -164,6 +167,7 @@ impl Connection {
         // A partly started batch must be able to finish, however much memory it already holds.
         let request_bytes = if self.rest.is_some() { 0 } else { self.request_bytes };
         self.in_flight < CONNECTION_IN_FLIGHT_MAX
+            && !self.is_resting
             && self.outgoing.len() + self.gets * self.answer_bytes + request_bytes < CONNECTION_BYTES_MAX
             && self.share_use.has_room(admission.shares, self.gets, self.writes)
             && (!admission.is_under_pressure || self.outgoing.is_empty())

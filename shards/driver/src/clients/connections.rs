@@ -45,6 +45,8 @@ pub(super) struct Connections {
     pub(super) all: Slab<Connection>,
     pub(super) calls: Slab<Call>,
     pub(super) repeated: Vec<Repeated>,
+    /// The connections that [rest](super::rests), each with the end of its rest.
+    pub(super) resting: Vec<(Instant, Ticket)>,
     received: ReceiveBuffer,
     pub(super) lone_gets: LoneGets,
     /// Reusable buffer in which the keys of the current batch of gets are joined with their keyspace name.
@@ -120,6 +122,7 @@ impl Connections {
             all: Slab::default(),
             calls: Slab::default(),
             repeated: Vec::new(),
+            resting: Vec::new(),
             received: ReceiveBuffer::default(),
             lone_gets: LoneGets::default(),
             routed_keys: Vec::new(),

@@ -130,6 +130,11 @@ impl FairShare {
         self.is_congested = is_congested;
     }
 
+    /// True if the shard is congested, and at least two connections are active.
+    pub(super) fn has_suffering_neighbours(&self, now: Instant) -> bool {
+        self.is_congested && now < self.contended_until
+    }
+
     /// Records that `client` has started a request, and has `depth` in progress with it.
     #[inline]
     pub(super) fn on_request(&mut self, client: Ticket, usage: &mut ShareUse, depth: usize, now: Instant) {

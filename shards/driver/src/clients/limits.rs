@@ -86,6 +86,13 @@ pub const NEIGHBOUR_ACTIVE_FOR: Duration = Duration::from_secs(1);
 pub const PIPELINE_DEPTH_MIN: usize = GETS_SHARE_MIN;
 /// How long it then counts as one. A pipeline that is refilled in batches is empty in between.
 pub const PIPELINE_REMEMBERED_FOR: Duration = Duration::from_secs(1);
+/// The cost of a request after which its connection may have to rest: that of 256 KiB.
+pub const REST_COST_MIN: u32 = 64;
+/// A rest lasts this many times as long as the request has taken, within the range below. Three coordinators then have
+/// less than one large request in progress together.
+pub const REST_FACTOR: u32 = 4;
+pub const REST_MIN: Duration = Duration::from_millis(250);
+pub const REST_MAX: Duration = Duration::from_secs(1);
 /// The bytes that a listing is charged for each key that it may return, because it scans more than it returns.
 pub const LISTED_KEY_BYTES: usize = 256;
 /// Initial estimate of a get's reply size in bytes, used until the connection has had a reply.

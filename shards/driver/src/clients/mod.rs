@@ -40,6 +40,7 @@ mod primary_only;
 mod redis;
 mod reports;
 mod requests;
+mod rests;
 mod retry;
 mod settings;
 mod standby;
@@ -360,14 +361,15 @@ impl Clients {
     }
 
     /// True if the caller needs to keep calling [`Clients::take_repeated`]. That is the case while requests await a
-    /// retry, or while Redis connections depend on its periodic wake-ups.
+    /// retry or connections rest, or while Redis connections depend on its periodic wake-ups.
     pub fn has_repeated(&self) -> bool {
-        !self.connections.repeated.is_empty() || self.redis.needs_ticks()
+        !self.connections.repeated.is_empty() || !self.connections.resting.is_empty() || self.redis.needs_ticks()
     }
 
     /// Returns the requests that are due for a retry, to be passed to the shards that own their keys. Call it every few
     /// milliseconds.
     pub fn take_repeated(&mut self, now: Instant) -> Vec<ClientRequest> {
+        self.connections.end_rests(now);
         self.redis.tick(&mut self.connections, now);
         self.connections.take_repeated(now)
     }

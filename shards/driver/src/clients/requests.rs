@@ -17,8 +17,11 @@ use super::binary::{Command, Received, Reply};
 use super::calls::{Batch, Call, CallAnswers, Destination, Finished, RequestKind, added_bytes, found_bytes, refused};
 use super::codec::Codec;
 use super::connection::RestOfBatch;
-use super::limits::{ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, LISTED_KEY_BYTES, REQUESTS_BYTES_MAX, WRITES_BYTES_MAX};
+use super::limits::{
+    ANSWER_BYTES_SMALL, BUFFERED_BYTES_MAX, LISTED_KEY_BYTES, REQUESTS_BYTES_MAX, REST_COST_MIN, WRITES_BYTES_MAX,
+};
 use super::{Answered, ClientWork, Connections, SlowRequest};
+use crate::admission::Claim;
 
 impl Connections {
     /// Handles a decoded command of a binary-protocol client. Returns the request that the caller must carry out, if
@@ -239,6 +242,11 @@ impl Connections {
         // has read its earlier replies.
         if !has_room && bytes <= ANSWER_BYTES_SMALL && self.repeat_later(ticket, item, None, now) {
             return None;
+        }
+        if REST_COST_MIN <= Claim::of(origin).cost
+            && let Some(&Call { client, arrived, batch: None, .. }) = self.calls.get(ticket)
+        {
+            self.rest_after(client, now - arrived, now);
         }
         let call = self.calls.get_mut(ticket)?; // The connection was closed in the middle of a batch.
         call.timings = timings;

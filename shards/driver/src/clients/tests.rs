@@ -511,6 +511,27 @@ fn writes_in_progress_are_bounded_by_their_bytes_and_leave_room_for_reads() {
 }
 
 #[test]
+fn a_connection_rests_after_a_large_request_only_if_others_share_a_congested_shard() {
+    for (is_congested, has_neighbour) in [(true, true), (true, false), (false, true)] {
+        let mut shard = Harness::new(10);
+        let (large, small) = (shard.connect(), shard.connect());
+        shard.clients.set_congested(is_congested);
+        if has_neighbour {
+            shard.turn(small, &frame(1, &get()));
+        }
+        let begun = shard.turn(large, &frame(1, &put(300_000)).repeat(2));
+        assert_eq!(begun, if is_congested && has_neighbour { 1 } else { 2 });
+        assert_eq!(shard.turn(small, &frame(2, &get())), 1);
+        if begun == 1 {
+            assert!(shard.clients.next(large) == Next::Room && shard.clients.has_repeated());
+            shard.now = shard.now + super::limits::REST_MIN;
+            assert!(shard.clients.take_repeated(shard.now).is_empty());
+            assert_eq!((shard.clients.next(large), shard.turn(large, &[])), (Next::Turn, 1));
+        }
+    }
+}
+
+#[test]
 fn a_batch_of_large_gets_holds_no_more_than_its_reply_can() {
     let mut shard = Harness::new(VALUE_BYTES_MAX);
     shard.answers_late = true;
