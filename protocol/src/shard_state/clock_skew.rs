@@ -53,6 +53,8 @@ pub(crate) struct ClockSkew {
     peers: Vec<PeerClock>,
     /// The last received wall time plus [`CLOCK_LEAD_MAX`]. Earlier times are credible without a look at `peers`.
     credible_until: Hlc,
+    /// The sender, the stamp and the arrival of the last message. All messages of one batch have the same.
+    last: Option<(NodeId, Stamp, Instant)>,
 }
 
 /// The time that a wall clock showed at the origin of the monotonic clock, if it shows `wall` at `instant`.
@@ -108,7 +110,15 @@ impl PeerClock {
 
 impl ClockSkew {
     /// Records the clocks in one of `node`'s messages.
+    #[inline]
     pub(crate) fn on_clock(&mut self, node: NodeId, stamp: Stamp, now: Now) {
+        if self.last != Some((node, stamp, now.instant)) {
+            self.on_new_clock(node, stamp, now);
+        }
+    }
+
+    fn on_new_clock(&mut self, node: NodeId, stamp: Stamp, now: Now) {
+        self.last = Some((node, stamp, now.instant));
         self.credible_until = stamp.wall.plus(CLOCK_LEAD_MAX);
         match self.peers.binary_search_by_key(&node, |peer| peer.node) {
             Ok(place) => self.peers[place].on_clock(stamp, now.instant),
@@ -125,6 +135,7 @@ impl ClockSkew {
             && sent <= now
         {
             self.peers[index].origin_micros_max = origin_micros(wall, sent);
+            self.last = None;
         }
     }
 
@@ -150,6 +161,7 @@ impl ClockSkew {
     /// Forgets the clock offsets of nodes that are not members, so that there is at most one entry per member.
     pub(crate) fn keep(&mut self, is_member: impl Fn(NodeId) -> bool) {
         self.peers.retain(|peer| is_member(peer.node));
+        self.last = None;
     }
 
     /// Returns how far this node's clock is ahead of its peers' clocks, in milliseconds. The result is the median over
