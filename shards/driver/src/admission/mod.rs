@@ -129,12 +129,7 @@ impl AdmissionControl {
     }
 
     /// Returns the next waiting request that may start, and counts it as started.
-    #[inline]
     pub(crate) fn next(&mut self, now: Instant, out: &mut Outputs) -> Option<ClientRequest> {
-        if self.queue.is_empty() { None } else { self.next_waiting(now, out) }
-    }
-
-    fn next_waiting(&mut self, now: Instant, out: &mut Outputs) -> Option<ClientRequest> {
         while let Some((mut request, since)) = self.queue.pop_first_if(|claim| self.limit.has_room(claim)) {
             if is_untimed(&request) {
                 request.arrived = now;
@@ -218,6 +213,11 @@ impl AdmissionControl {
 
     pub(crate) fn has_started_requests(&self) -> bool {
         self.limit.in_progress() != 0
+    }
+
+    #[inline]
+    pub(crate) fn has_waiting(&self) -> bool {
+        !self.queue.is_empty()
     }
 
     pub(crate) fn waiting(&self) -> usize {

@@ -119,7 +119,8 @@ impl Connections {
         let Some(call) = self.calls.get_mut(ticket) else { return };
         let client = call.client;
         let Some(connection) = self.all.get_mut(client).filter(|connection| !connection.is_detached()) else {
-            self.end_call(ticket, now);
+            self.account_for(ticket, now);
+            self.calls.remove(ticket);
             return;
         };
         let (bits, shards) = self.layout;
@@ -321,7 +322,9 @@ impl Connections {
 
     /// Stops tracking the fully answered request or batch `call`, and sends `reply` to its client.
     fn finish(&mut self, call: Ticket, reply: &Reply<'_>, now: Instant) {
-        if let Some(Call { client, request_id, .. }) = self.end_call(call, now) {
+        let waiting = self.account_for(call, now);
+        self.calls.remove(call);
+        if let Some((client, request_id)) = waiting {
             self.reply(client, request_id, reply, now);
         }
     }
@@ -329,14 +332,18 @@ impl Connections {
     /// Stops tracking a Redis client's fully answered request or batch. Returns the answers, so that the caller can
     /// build the Redis replies.
     fn hand_over(&mut self, call: Ticket, answers: CallAnswers, now: Instant) -> Option<Finished> {
-        let Call { client, request_id, keyspace, token, key, arrived, .. } = self.end_call(call, now)?;
+        let waiting = self.account_for(call, now);
+        let Call { keyspace, token, key, arrived, .. } = self.calls.remove(call)?;
+        let (client, request_id) = waiting?;
         Some(Finished { client, request_id, keyspace, token, key, arrived, answers })
     }
 
+    /// Counts a call that is about to be removed. Returns its connection and request ID, unless the connection is closed.
+    /// The call stays in place, because moving it costs more than all of this.
     #[inline]
-    fn end_call(&mut self, call: Ticket, now: Instant) -> Option<Call> {
-        let call = self.calls.remove(call)?;
-        let Call { client, arrived, kind, keyspace, bytes, .. } = call;
+    fn account_for(&mut self, ticket: Ticket, now: Instant) -> Option<(Ticket, u32)> {
+        let call = self.calls.get(ticket)?;
+        let Call { client, request_id, arrived, kind, keyspace, bytes, .. } = *call;
         self.request_bytes -= bytes;
         // A flood of refusals would hide the latency of the admitted requests.
         if call.key.is_some() {
@@ -344,15 +351,16 @@ impl Connections {
             let took = now - arrived;
             self.slow.over_threshold += u64::from(self.slow_after <= took);
             if self.slow.wants(took) {
-                self.note_slow(&call, now);
+                self.note_slow(ticket, now);
             }
         }
         self.all.get_mut(client)?.request_bytes -= bytes;
-        Some(call)
+        Some((client, request_id))
     }
 
     #[cold]
-    fn note_slow(&mut self, call: &Call, now: Instant) {
+    fn note_slow(&mut self, call: Ticket, now: Instant) {
+        let Some(call) = self.calls.get(call) else { return };
         // A client that has given up and closed its connection has often sent the slowest requests.
         let (label, account) = match self.all.get(call.client) {
             Some(connection) => (&connection.label, connection.account),

@@ -40,7 +40,7 @@ impl Shard {
     }
 
     /// Starts the requests that have waited for admission, as far as the limit has room.
-    #[inline]
+    #[inline(never)]
     fn start_admitted(&mut self, now: Now, out: &mut Outputs) {
         while let Some(request) = self.admission.next(now.instant, out) {
             let own = match self.read_own_copy(now, &request) {
@@ -50,10 +50,6 @@ impl Shard {
             self.core.request(now, request, own, &mut self.effects);
             self.perform_all(now, out);
         }
-        debug_assert!(
-            self.core.in_flight() != 0 || !self.admission.has_started_requests(),
-            "invariant 3 of admission control: a request has ended without a reply"
-        );
     }
 
     /// Runs timeouts and periodic work. Call it every few milliseconds or at [`Shard::next_tick`], and call
@@ -116,7 +112,7 @@ impl Shard {
         let deadline = self.core.next_deadline().filter(|_| !self.log.is_sealing());
         let writes = self.throttle.batch_waits_until(now.instant, self.phase, &self.store, &self.checkpoint);
         let wanted = deadline.into_iter().chain(self.disk.next_look(now)).chain(writes).chain(self.peers.next_look());
-        let longest = if self.admission.waiting() == 0 { IDLE_TICK_INTERVAL } else { EXPIRY_INTERVAL };
+        let longest = if self.admission.has_waiting() { EXPIRY_INTERVAL } else { IDLE_TICK_INTERVAL };
         wanted.fold(now.instant + longest, Instant::min)
     }
 
@@ -125,7 +121,13 @@ impl Shard {
     pub fn end_turn(&mut self, now: Now, out: &mut Outputs) {
         self.perform_all(now, out);
         self.notify_overload(now, out);
-        self.start_admitted(now, out);
+        if self.admission.has_waiting() {
+            self.start_admitted(now, out);
+        }
+        debug_assert!(
+            self.core.in_flight() != 0 || !self.admission.has_started_requests(),
+            "invariant 3 of admission control: a request has ended without a reply"
+        );
         self.begin_gets(now, out);
         self.cold_reads.flush(out);
         self.cache_checks.flush(out);
