@@ -59,7 +59,7 @@ trait HttpStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> HttpStream for T {}
 
-/// What all connections of a port share.
+/// The routes, limits and state that all connections of a port share.
 struct Port {
     routes: Router,
     limits: ListenerLimits,
