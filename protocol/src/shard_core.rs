@@ -222,7 +222,7 @@ impl ShardCore {
         watch::restart_all(operations, cx);
         feed::view_changed(&change, operations, cx);
         if before.epoch < view.epoch {
-            coordinator::trust_topology(operations, cx);
+            coordinator::confirm_topology(operations, cx);
         }
         repair::proceed(operations, cx);
         finish_event(operations, cx);
@@ -310,7 +310,7 @@ impl ShardCore {
         }
         self.operations.refresh_earliest();
         if cx.state.first_contact.gives_up_at().is_some_and(|end| end <= now.instant) {
-            coordinator::trust_topology(&mut self.operations, cx);
+            coordinator::end_held_reads(&mut self.operations, cx);
         }
         flow::on_deadline(cx);
         watch::end_waits(cx);

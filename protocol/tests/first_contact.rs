@@ -16,7 +16,7 @@ use rondo_protocol::object::ConflictPolicy;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::view::{ClusterView, Keyspace};
 use rondo_protocol::wire::peer::{PeerMessage, Stamp};
-use rondo_protocol::wire::reply::DataReply;
+use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::{DataRequest, Level, RequestOptions};
 
 use crate::support::{self, SmallShard};
@@ -44,11 +44,13 @@ struct Restarted {
 struct Sent {
     answers: usize,
     fetches: usize,
+    outdated: usize,
 }
 
 impl Sent {
     fn count(&mut self, effect: &Effect) -> Option<Event> {
         match effect {
+            Effect::Reply { reply: DataReply::Refused { refusal: Refusal::EpochTooOld, .. }, .. } => self.outdated += 1,
             Effect::Reply { reply: DataReply::Refused { refusal, .. }, .. } => panic!("refused: {refusal:?}"),
             Effect::Reply { .. } => self.answers += 1,
             Effect::Send { message: PeerMessage::Fetch { .. }, .. } => self.fetches += 1,
@@ -107,6 +109,34 @@ fn a_read_waits_for_the_topology_of_a_later_epoch() {
     assert_eq!(node.sent.answers, 0);
     node.handle(Event::ViewChanged { view: view(EPOCH + 1, 3) });
     assert_eq!(node.sent.answers, 1);
+}
+
+#[test]
+fn a_shard_that_knows_of_a_later_epoch_answers_no_read_from_its_copy() {
+    let mut node = Restarted::new(3);
+    node.handle(support::link(NodeId::of_name("n2"), true));
+    node.hear(EPOCH);
+    node.hear(EPOCH + 2);
+    node.get(Level::One, TIMEOUT);
+    node.pass(TIMEOUT / 2);
+    assert_eq!((node.sent.answers, node.sent.outdated), (0, 1));
+    node.get(Level::One, TIMEOUT);
+    node.hear(EPOCH);
+    node.handle(Event::ViewChanged { view: view(EPOCH + 1, 3) });
+    assert_eq!(node.sent.answers, 0);
+    node.handle(Event::ViewChanged { view: view(EPOCH + 2, 3) });
+    assert_eq!((node.sent.answers, node.sent.outdated), (1, 1));
+}
+
+#[test]
+fn a_shard_answers_again_when_the_peer_in_a_later_epoch_is_lost() {
+    let mut node = Restarted::new(3);
+    node.handle(support::link(NodeId::of_name("n2"), true));
+    node.hear(EPOCH + 1);
+    node.handle(support::link(NodeId::of_name("n2"), false));
+    node.get(Level::One, TIMEOUT);
+    node.pass(TIMEOUT / 2);
+    assert_eq!((node.sent.answers, node.sent.outdated), (1, 0));
 }
 
 #[test]

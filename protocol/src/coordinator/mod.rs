@@ -102,9 +102,28 @@ fn detached(mut read: DataRequest) -> DataRequest {
     read
 }
 
-/// Ends the wait for the [first contact](crate::shard_state::first_contact), and starts the reads that it has delayed.
+/// Ends the wait for the [first contact](crate::shard_state::first_contact), unless a peer has a still later topology.
 #[cold]
-pub(crate) fn trust_topology(operations: &mut InFlight, cx: &mut Context<'_>) {
+pub(crate) fn confirm_topology(operations: &mut InFlight, cx: &mut Context<'_>) {
+    if cx.state.first_contact.peer_ahead_of(cx.members.epoch()).is_none() {
+        trust_topology(operations, cx);
+    }
+}
+
+/// Ends the reads that have waited too long for the first contact.
+#[cold]
+pub(crate) fn end_held_reads(operations: &mut InFlight, cx: &mut Context<'_>) {
+    let ahead = cx.state.first_contact.peer_ahead_of(cx.members.epoch());
+    if !cx.members.reach().peers().any(|peer| Some(peer) == ahead) {
+        return trust_topology(operations, cx);
+    }
+    for read in cx.state.first_contact.take_held() {
+        cx.refuse(Requester::Client(read.origin), Refusal::EpochTooOld);
+    }
+}
+
+/// Ends the wait for the first contact, and starts the reads that it has delayed.
+fn trust_topology(operations: &mut InFlight, cx: &mut Context<'_>) {
     for ClientRequest { origin, principal, arrived, request } in cx.state.first_contact.end() {
         // A later topology may have withdrawn the permission.
         if cx.members.view().access.allows(principal, action_of(&request)) {

@@ -34,11 +34,15 @@ pub(super) fn on_message(
     if let PeerMessage::Alive { echo: Some(echo) } = message {
         cx.state.clock_skew.on_round_trip(from.node, (echo, stamp.wall), cx.now.instant);
     }
-    if stamp.epoch != cx.members.epoch() && refuse_by_epoch((from, stamp.epoch), &message, cx) {
-        return;
-    }
-    if cx.state.first_contact.is_awaited() && stamp.epoch == cx.members.epoch() {
-        coordinator::trust_topology(operations, cx);
+    if stamp.epoch != cx.members.epoch() {
+        if cx.members.epoch() < stamp.epoch {
+            cx.state.first_contact.on_later_epoch(from, stamp.epoch);
+        }
+        if refuse_by_epoch((from, stamp.epoch), &message, cx) {
+            return;
+        }
+    } else if cx.state.first_contact.is_awaited() {
+        coordinator::confirm_topology(operations, cx);
     }
     if is_valid(from, &message, cx) {
         cx.state.late.on_received(from, &message, cx.now.instant);

@@ -1,19 +1,23 @@
-//! Delays the reads with R = 1 of a restarted shard, until a peer has confirmed or replaced its topology.
+//! Delays the reads with R = 1 of a shard whose topology may be outdated: after its start until a peer has confirmed it,
+//! and whenever a peer has a later one.
 //!
-//! The shard's keys may have moved while it was down. Any other read asks a peer, which notices an old epoch. A read of
+//! The shard's keys may have moved while it was away. Any other read asks a peer, which notices an old epoch. A read of
 //! the local copy alone would miss even the writes with W = `ALL`.
 //!
-//! A node without peers must still answer such reads. So the shard waits only once after its start, and never for more
-//! than half the time of a read. After that it trusts the topology that it has (ADR 20).
+//! No read waits for more than half of its time. It is then refused if the peer with the later topology is reachable. A
+//! node without peers must still answer such reads, so it trusts the topology that it has from then on (ADR 20).
 
 use crate::event::ClientRequest;
 use crate::limits::FIRST_CONTACT_AWAITED_FOR;
+use crate::node::PeerShard;
 use crate::now::Instant;
 use crate::planted::{Planted, is_planted};
 
 #[derive(Debug, Default)]
 pub(crate) struct FirstContact {
     is_awaited: bool,
+    /// The latest epoch that a peer has shown during the wait, and that peer.
+    ahead: Option<(u64, PeerShard)>,
     /// `None` while no read is held.
     gives_up_at: Option<Instant>,
     /// These reads count as in flight, which bounds their number.
@@ -42,6 +46,19 @@ impl FirstContact {
         self.held.len()
     }
 
+    /// Begins or prolongs the wait, because `peer` is in the later `epoch`.
+    #[cold]
+    pub(crate) fn on_later_epoch(&mut self, peer: PeerShard, epoch: u64) {
+        self.is_awaited = true;
+        self.ahead = self.ahead.max(Some((epoch, peer)));
+    }
+
+    /// The peer that is known to be in a later epoch than `epoch`.
+    pub(crate) fn peer_ahead_of(&self, epoch: u64) -> Option<PeerShard> {
+        let (latest, peer) = self.ahead?;
+        (epoch < latest).then_some(peer)
+    }
+
     /// Holds a read that must be answered by `deadline`.
     pub(crate) fn hold(&mut self, read: ClientRequest, deadline: Instant, now: Instant) {
         let latest = now + FIRST_CONTACT_AWAITED_FOR.min((deadline - now) / 2);
@@ -49,7 +66,13 @@ impl FirstContact {
         self.held.push(read);
     }
 
-    /// Ends the wait for good, and returns the reads that were held.
+    /// Returns the reads that were held. The wait continues.
+    pub(crate) fn take_held(&mut self) -> Vec<ClientRequest> {
+        self.gives_up_at = None;
+        core::mem::take(&mut self.held)
+    }
+
+    /// Ends the wait, and returns the reads that were held.
     pub(crate) fn end(&mut self) -> Vec<ClientRequest> {
         core::mem::take(self).held
     }
