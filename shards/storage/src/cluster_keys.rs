@@ -145,6 +145,9 @@ fn parse_key(digits: &[u8]) -> Result<ClusterKey, String> {
     if digits.contains(&0) {
         return Err(r"the line contains zero bytes, which tr -d '\0' removes".to_owned());
     }
+    if digits.contains(&b'\r') {
+        return Err(r"the file has the line endings of the classic Mac OS, which tr '\r' '\n' converts".to_owned());
+    }
     if !digits.iter().all(u8::is_ascii_hexdigit) {
         return Err("the line contains non-hexadecimal characters".to_owned());
     }
@@ -245,6 +248,7 @@ mod tests {
             (&format!("{ONE}\n{ONE}00"), "line 2 of cluster.key is not a valid cluster key: the line has 66 digits"),
             ("correct horse battery staple", "non-hexadecimal characters"),
             (&format!("{ONE}\nf\0f\0"), "the line contains zero bytes"),
+            (&format!("{ONE}\r{ONE}\r"), "the line endings of the classic Mac OS"),
             (&many, "more than"),
         ] {
             let error = parse(text.as_bytes()).expect_err("no key").to_string();
