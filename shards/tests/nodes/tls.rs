@@ -1,9 +1,10 @@
-//! TLS against an attacker who intercepts the link between two nodes, or impersonates a node.
+//! TLS with real sockets: between nodes against an attacker, and for clients that are slow or many.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
@@ -125,6 +126,13 @@ impl TlsClient {
         self.stream.write_all(frame).expect("it is connected");
     }
 
+    fn greet(&mut self, shard: Option<ShardIndex>) {
+        let mut hello = Vec::new();
+        ClientHello::new("test", shard).encode(0, &mut hello);
+        self.send(&hello);
+        assert!(matches!(self.reply(), ClientReply::Hello(_)));
+    }
+
     fn reply(&mut self) -> ClientReply {
         let mut piece = [0; 16 * 1024];
         loop {
@@ -161,14 +169,11 @@ fn certified_node(data: &Path) -> (Node, CertificateDer<'static>) {
 fn the_first_request_over_tls_need_not_wait_for_a_late_confirmation() {
     let data = tempdir().expect("a temporary directory");
     let (node, certificate) = certified_node(data.path());
-    let mut hello = Vec::new();
-    ClientHello::new("test", None).encode(0, &mut hello);
     let greeted_within = |is_nodelay| {
         let mut client = TlsClient::new(certificate.clone(), node.status().listen);
         client.stream.sock.set_nodelay(is_nodelay).expect("a TCP socket");
         let begin = Instant::now();
-        client.send(&hello);
-        assert!(matches!(client.reply(), ClientReply::Hello(_)));
+        client.greet(None);
         begin.elapsed()
     };
     // Without `TCP_NODELAY`, the request waits until the end of the handshake is acknowledged, which the kernel would
@@ -186,10 +191,7 @@ fn a_reply_over_tls_arrives_whole_if_the_client_reads_late() {
     // One of the two connections gets its replies from the other shard.
     let mut clients = [0, 1].map(|shard| {
         let mut client = TlsClient::new(certificate.clone(), node.status().listen);
-        let mut hello = Vec::new();
-        ClientHello::new("test", Some(ShardIndex(shard))).encode(0, &mut hello);
-        client.send(&hello);
-        assert!(matches!(client.reply(), ClientReply::Hello(_)));
+        client.greet(Some(ShardIndex(shard)));
         client
     });
     let sent = || node.status().shards.iter().map(|shard| shard.report.counters.client_bytes_out).sum::<u64>();
@@ -205,5 +207,41 @@ fn a_reply_over_tls_arrives_whole_if_the_client_reads_late() {
             assert_eq!(value_of(&answer).map(<[u8]>::len), Some(size));
         }
     }
+    assert!(node.stop(LONG).is_clean);
+}
+
+#[test]
+fn a_crowded_node_accepts_every_new_client_and_keeps_serving_the_crowd() {
+    const DEPTH: u32 = 256;
+    let data = tempdir().expect("a temporary directory");
+    let (node, certificate) = certified_node(data.path());
+    let connect = |_| TlsClient::new(certificate.clone(), node.status().listen);
+    let mut crowd: Vec<TlsClient> = (0..48).map(connect).collect();
+    crowd.iter_mut().for_each(|client| client.greet(Some(ShardIndex(0))));
+    let has_ended = AtomicBool::new(false);
+    let pipeline = |client: usize| (0..DEPTH).flat_map(move |id| frame(id, &put(&format!("{client}-{id}"), b"value")));
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let began = Instant::now();
+            while !has_ended.load(Ordering::Relaxed) && began.elapsed() < LONG {
+                crowd
+                    .iter_mut()
+                    .enumerate()
+                    .for_each(|(index, client)| client.send(&pipeline(index).collect::<Vec<_>>()));
+                for client in &mut crowd {
+                    for reply in (0..DEPTH).map(|_| client.reply()) {
+                        assert!(matches!(reply, ClientReply::Data(DataAnswer::Stored { .. })), "{reply:?}");
+                    }
+                }
+            }
+        });
+        eventually("a crowd waits", || (node.status().shards[0].report.admission.crowded_turns != 0).then_some(()));
+        for mut client in (0..16).map(connect).collect::<Vec<_>>() {
+            client.greet(None);
+            client.send(&frame(1, &get("absent")));
+            assert!(matches!(client.reply(), ClientReply::Data(DataAnswer::NotFound { .. })));
+        }
+        has_ended.store(true, Ordering::Relaxed);
+    });
     assert!(node.stop(LONG).is_clean);
 }
