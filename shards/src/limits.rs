@@ -86,6 +86,8 @@ pub const CROWD_EVENTS_AT_ONCE: usize = 32;
 pub const CLIENT_EVENTS_LATE: Duration = Duration::from_millis(200);
 /// One in this many reads then still goes to the oldest connection, so that each is read in the end.
 pub const OLDEST_CLIENT_EVERY: usize = 16;
+/// A link's bytes begin a new turn if the current one is older than this. Their clocks are compared with the turn's time.
+pub const TURN_AGE_MAX: Duration = Duration::from_millis(10);
 /// The interval at which a shard publishes its status report for other threads to read.
 pub const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// The period for which a shard keeps its slowest requests, and logs them.

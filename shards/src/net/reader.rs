@@ -70,7 +70,10 @@ impl Reactor {
         let socket = match source {
             Source::Client(client) => return self.poll_client(client, cx),
             Source::Arrival(arrival) => self.arrivals.socket(arrival),
-            Source::Link(link) => self.peers.socket(link),
+            Source::Link(link) => {
+                self.end_turn_if_old();
+                self.peers.socket(link)
+            }
         };
         let Some(socket) = socket else { return Poll::Ready(Next::End) };
         socket.listen(cx);

@@ -33,6 +33,7 @@ use rondo_protocol::standby::{StandbyOutcome, StandbyReply, StandbyRequest};
 use rondo_protocol::ticket::Origin;
 use rondo_storage::{FETCHED_TOGETHER_MAX, SharedDevice, StoreRequest, StoreThread};
 
+use crate::limits::TURN_AGE_MAX;
 use crate::net::{Arrivals, ClientSockets, Peers};
 use crate::node::call_queue::IncomingCall;
 use crate::node::local_node::LocalNode;
@@ -238,6 +239,14 @@ impl Reactor {
     /// It could also overflow a peer's send buffer, in which case messages are dropped.
     pub(crate) fn end_turn_if_full(&mut self) {
         if self.turn.is_full() || self.clients.has_much_to_send() || self.peers.has_much_to_send() {
+            self.end_turn();
+        }
+    }
+
+    /// Ends a turn in which the shard has stalled. A message that arrived during the stall is later than the time of that
+    /// turn, so this node's clock would seem to be behind.
+    pub(crate) fn end_turn_if_old(&mut self) {
+        if self.turn.is_open() && self.now.instant + TURN_AGE_MAX < self.local.clock.instant() {
             self.end_turn();
         }
     }
