@@ -260,7 +260,7 @@ groups:
 
       # Catch-all for problems without an alert of their own, including those that later versions add.
       - alert: RondoTrouble
-        expr: rondo_trouble{trouble!~"behind|clock-apart|disk-(failing|full|stalled)|merge-backlog|no-quorum|out-of-reach|overloaded|requests-fail|shard-silent|stopping"} == 1
+        expr: rondo_trouble{trouble!~"behind|clock-apart|disk-(failing|full|stalled)|held-back|merge-backlog|no-quorum|out-of-reach|overloaded|requests-fail|shard-silent|stopping"} == 1
         for: 10m
         labels: { severity: ticket }
         annotations:

@@ -322,8 +322,6 @@ pub(crate) const FORECAST_MAX: Duration = Duration::from_secs(365 * 86_400);
 /// The most keys, and bytes of keys, that the search for large keys reads in one turn of a store thread.
 pub(crate) const SEARCH_PAGE_KEYS: usize = 4096;
 pub(crate) const SEARCH_PAGE_BYTES: usize = 256 << 10;
-/// After each turn the search rests for this many times as long.
-pub(crate) const SEARCH_REST_FACTOR: u32 = 3;
 /// The search ends if no report is requested for this long.
 pub(crate) const SEARCH_FOLLOWED_WITHIN: Duration = Duration::from_secs(30);
 /// Maximum bytes of the record of commands, which is about a thousand of them. It must fit into one call.
@@ -344,3 +342,7 @@ pub(crate) const SIZE_SAMPLE_PAGES_MAX: usize = 8;
 pub(crate) const SIZE_SAMPLE_WITHIN: Duration = Duration::from_secs(8);
 /// The seconds between two readings of the CPU quota, which take a few small files.
 pub(crate) const QUOTA_READ_SECONDS: u64 = 5;
+/// The bytes that one side of a fill moves in a second of CPU time, for the plan of a move on busy cores.
+pub(crate) const FILL_BYTES_A_CPU_SECOND: f64 = 200e6;
+/// Below this headroom a shard cannot serve all its keys as moving ones, which cost up to twice as much.
+pub(crate) const BUSY_HEADROOM_MAX: f64 = 0.6;

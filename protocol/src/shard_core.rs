@@ -35,6 +35,7 @@ use crate::repair::trims::state::Trims;
 use crate::repair::view_change::ViewChange;
 use crate::repair::wounds::losses;
 use crate::repair::{DroppedKeyspaces, self_checks, store_scan};
+use crate::repair::{RepairPauses, RepairWork};
 use crate::ring::{ObjectKey, Token, TokenRange};
 use crate::rollback::state::RollbackCheck;
 use crate::shard_state::clock_skew::ClockSkew;
@@ -365,10 +366,9 @@ impl ShardCore {
         cx.state.stop_notice.on_sent(peers, now.instant);
     }
 
-    /// Reports the share of time since the last call in which this shard was busy. Repair slows down while the CPU core
-    /// is busy.
-    pub fn set_load(&mut self, busy_percent: u8) {
-        self.state.repair.set_load(busy_percent);
+    /// Reports whether the shard has recently served a request. Requests wait for each page of repair.
+    pub fn set_has_requests(&mut self, has_requests: bool) {
+        self.state.repair.set_has_requests(has_requests);
     }
 
     /// Sets whether the free disk space is below the reserve, at which a move pauses.
@@ -376,15 +376,20 @@ impl ShardCore {
         self.state.repair.set_below_reserve(is_below);
     }
 
-    /// Returns the bytes that repair has scanned and received since the last call. The caller charges them to the
-    /// device, and passes the resulting pause to [`ShardCore::pause_repair`].
-    pub fn take_repair_bytes(&mut self) -> u64 {
-        self.state.repair.take_device_bytes()
+    /// True if repair has taken a step since the last [`ShardCore::charge_repair`].
+    #[inline]
+    pub fn has_repair_work(&self) -> bool {
+        self.state.repair.has_work()
     }
 
-    /// Makes the next steps of repair wait until `pause` has passed.
-    pub fn pause_repair(&mut self, pause: core::time::Duration, now: Instant) {
-        self.state.repair.pause(pause, now);
+    /// Passes the recent work of repair to `charge`, and makes its next steps wait for the returned pauses.
+    pub fn charge_repair(&mut self, now: Instant, charge: impl FnOnce(RepairWork) -> RepairPauses) {
+        self.state.repair.charge_work(now, charge);
+    }
+
+    /// True while repair restores copies that the cluster lacks.
+    pub fn is_restoring_copies(&self, now: Instant) -> bool {
+        self.state.repair.is_restoring_copies(&self.members, now)
     }
 
     /// True if the load identified by `ticket` was started to merge an object that repair has fetched.

@@ -204,6 +204,7 @@ fn holds_up_moves(trouble: Trouble) -> bool {
         | Trouble::Throttled
         | Trouble::RedisRefused
         | Trouble::Overloaded
+        | Trouble::HeldBack
         | Trouble::SelfCheckFailed
         | Trouble::Unknown => false,
     }

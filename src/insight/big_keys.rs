@@ -1,8 +1,8 @@
 //! The report of the largest keys, and of those with most siblings.
 //!
 //! The shards know their keys with most siblings. The largest keys need a search: each shard writes a checkpoint, and its
-//! store thread then reads the sizes of all keys, a page at a time and without the values. The search leaves the store
-//! threads most of their time, and ends early if no report is requested for [`SEARCH_FOLLOWED_WITHIN`].
+//! store thread then reads the sizes of all keys, a page at a time and without the values. The search is background
+//! work within the CPU budget, and ends early if no report is requested for [`SEARCH_FOLLOWED_WITHIN`].
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -15,14 +15,14 @@ use rondo_common::clock::unix_millis;
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::ring::{ObjectKey, Token, TokenRange};
 use rondo_shards::{Node, ShardJob};
-use rondo_storage::StoreJob;
 use rondo_storage::sorted_store::{PageLimits, ScanPage};
+use rondo_storage::{ShardThrottle, StoreJob};
 
 use super::questions::{Answers, SILENT_SHARD};
 use super::shown_key::listed;
 use super::{Insight, MayRead, locked};
 use crate::calls::Question;
-use crate::limits::{KEYS_LISTED_MAX, SEARCH_FOLLOWED_WITHIN, SEARCH_PAGE_BYTES, SEARCH_PAGE_KEYS, SEARCH_REST_FACTOR};
+use crate::limits::{KEYS_LISTED_MAX, SEARCH_FOLLOWED_WITHIN, SEARCH_PAGE_BYTES, SEARCH_PAGE_KEYS};
 use crate::supervisor::Lifecycle;
 
 /// A running or ended search of this node.
@@ -112,19 +112,23 @@ impl Search {
         lifecycle.with_node(|node| {
             node.run_on_shards(|_| {
                 let sender = sender.clone();
-                ShardJob::new(Arc::clone(&self.is_stopped), move |_| sender.send(()).unwrap_or(())).after_checkpoint()
+                ShardJob::new(Arc::clone(&self.is_stopped), move |start| sender.send(start.directory).unwrap_or(()))
+                    .after_checkpoint()
             });
         });
         drop(sender);
-        if checkpoints.iter().count() != locked(&self.state).next.len() {
+        let throttles: Vec<_> = checkpoints.iter().map(|directory| ShardThrottle::of(&directory)).collect();
+        if throttles.len() != locked(&self.state).next.len() {
             return;
         }
-        while locked(&self.state).followed_at.elapsed() < SEARCH_FOLLOWED_WITHIN && self.search_pages(lifecycle) {}
+        while locked(&self.state).followed_at.elapsed() < SEARCH_FOLLOWED_WITHIN && self.search_pages(lifecycle) {
+            std::thread::sleep(throttles.iter().map(ShardThrottle::cpu_debt).max().unwrap_or_default());
+        }
     }
 
-    /// Searches the next page of each shard, and rests. Returns false if the search cannot go on.
+    /// Searches the next page of each shard. Returns false if the search cannot go on.
     fn search_pages(&self, lifecycle: &Lifecycle) -> bool {
-        let (began, (sender, pages)) = (Instant::now(), flume::unbounded());
+        let (sender, pages) = flume::unbounded();
         let next = locked(&self.state).next.clone();
         for (shard, first) in (0..).zip(next).filter_map(|(shard, first)| Some((shard, first?))) {
             let (sender, limits) =
@@ -146,7 +150,6 @@ impl Search {
             }
             has_advanced = true;
         }
-        std::thread::sleep(began.elapsed() * SEARCH_REST_FACTOR);
         has_advanced
     }
 }

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use rondo_common::admin_api::insight::{Unanswered, share};
 use rondo_protocol::topology::MemberSpace;
 use rondo_protocol::view::Keyspace;
-use rondo_shards::{Node, NodeStatus};
+use rondo_shards::{Node, NodeStatus, ShardReport};
 use serde::{Deserialize, Serialize};
 
 use super::Insight;
 use super::questions::Answers;
 use crate::calls::Question;
 use crate::keyspace_sizes::{compressed_here, stored_here};
+use crate::limits::{BUSY_HEADROOM_MAX, FILL_BYTES_A_CPU_SECOND};
 
 /// The answer of one member. The fields are part of the wire format.
 #[derive(Serialize, Deserialize, Clone, Debug)]
@@ -28,6 +29,9 @@ pub(crate) struct SpaceAnswer {
     pub(crate) fill_rate_max: u64,
     /// The bytes a second at which the member's shards together have copied stored data, if they have.
     pub(crate) copy_rate: Option<u64>,
+    /// True if requests leave a shard of the member little CPU.
+    #[serde(default)]
+    pub(crate) is_busy: bool,
 }
 
 impl SpaceAnswer {
@@ -50,17 +54,28 @@ pub(super) fn of_node(node: &Node) -> SpaceAnswer {
     };
     let copy_rates: Vec<u64> =
         status.shards.iter().filter_map(|shard| shard.report.files.sizes.store.copy_rate).collect();
-    let configured: u64 = status.shards.iter().map(|shard| shard.stats.fill_bytes_a_second).sum();
-    let spare = status.shards.iter().filter_map(|shard| shard.report.spare_rate).min();
+    let allowed: u64 =
+        status.shards.iter().map(|shard| fill_rate_max(shard.stats.fill_bytes_a_second, &shard.report)).sum();
+    let spare = status.shards.iter().filter_map(|shard| shard.report.background.spare_rate).min();
     SpaceAnswer {
-        fill_rate_max: configured.min(spare.unwrap_or(u64::MAX)),
+        fill_rate_max: allowed.min(spare.unwrap_or(u64::MAX)),
         copy_rate: (copy_rates.iter().sum::<u64>() * status.shards.len() as u64).checked_div(copy_rates.len() as u64),
+        is_busy: status.shards.iter().any(|shard| is_busy(&shard.report)),
         free_bytes: space.map(|space| space.free_bytes),
         reserve_bytes: space.map(|space| space.reserve_bytes),
         file_system: node.file_system(),
         stored_bytes: (status.sync.wounded_vnodes == 0).then(|| stored_bytes(&status)),
         saved_bytes: status.view.keyspaces.iter().filter_map(saved).collect(),
     }
+}
+
+fn is_busy(report: &ShardReport) -> bool {
+    report.headroom < BUSY_HEADROOM_MAX || report.background.cpu_share.is_some()
+}
+
+/// The highest rate of a shard's fills, by its ceiling and by the CPU that requests leave.
+fn fill_rate_max(ceiling: u64, report: &ShardReport) -> u64 {
+    report.background.cpu_share.map_or(ceiling, |cores| ceiling.min((cores * FILL_BYTES_A_CPU_SECOND) as u64))
 }
 
 /// Divides the node's live bytes among the keyspaces, in the proportions of the catalogue.

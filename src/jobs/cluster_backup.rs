@@ -172,6 +172,7 @@ impl Running {
         self.shown.done.store((progress.share * JobProgress::WHOLE as f64) as u64, Ordering::Relaxed);
         self.shown.keys.store(progress.keys, Ordering::Relaxed);
         self.shown.bytes.store(progress.bytes, Ordering::Relaxed);
+        self.shown.is_held_back.store(job.message == super::job::HELD_BACK, Ordering::Relaxed);
         match job.state {
             // Give up on a stalled member, so that its failing disk or hanging mount does not hold up the other
             // members' backups.

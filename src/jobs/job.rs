@@ -9,6 +9,9 @@ use rondo_common::clock::unix_millis;
 use rondo_storage::JobProgress;
 use rondo_storage::scrub::ScrubWork;
 
+/// The message of a running job that the CPU budget slows down.
+pub(super) const HELD_BACK: &str = "held back by requests";
+
 /// The kinds of job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum JobKind {
@@ -128,6 +131,12 @@ impl Job {
         let whole = JobProgress::WHOLE * progress.len().max(1) as u64;
         let end = self.end.lock().unwrap_or_else(PoisonError::into_inner);
         let state = end.as_ref().map_or(JobState::Running, |(_, ended)| ended.state);
+        let is_held_back = progress.iter().any(|shard| shard.is_held_back.load(Ordering::Relaxed));
+        let message = match &*end {
+            Some((_, ended)) => ended.message.as_str(),
+            None if is_held_back => HELD_BACK,
+            None => "",
+        };
         JobReport {
             id: self.id,
             kind: self.kind.word().to_owned(),
@@ -139,7 +148,7 @@ impl Job {
                 keys: sum(|shard| shard.keys.load(Ordering::Relaxed)),
                 bytes: sum(|shard| shard.bytes.load(Ordering::Relaxed)),
             },
-            message: end.as_ref().map(|(_, ended)| ended.message.clone()).unwrap_or_default(),
+            message: message.to_owned(),
             result: end.as_ref().and_then(|(_, ended)| ended.result.clone()).map(shown),
         }
     }

@@ -237,9 +237,6 @@ impl Jobs {
     }
 }
 
-/// The nice value of the backup and scrub threads, which read all files. It gives client requests priority over them.
-const NICE: i32 = 10;
-
 /// Makes every shard write a checkpoint before `job` reads its files. Returns each shard's state after the checkpoint,
 /// in shard order. The list is incomplete if the job is cancelled or the node stops.
 fn after_checkpoint(lifecycle: &Lifecycle, job: &Job) -> Vec<JobStart> {
@@ -262,14 +259,7 @@ fn on_each_shard<S: Send, T: Send>(job: &Job, shards: Vec<S>, work: impl Fn(S, &
     let windows = job.follow(shards.len());
     let work = &work;
     std::thread::scope(|scope| {
-        let begin = |(shard, progress): (S, Arc<JobProgress>)| {
-            scope.spawn(move || {
-                if let Err(error) = rustix::process::setpriority_process(None, NICE) {
-                    tracing::debug!(%error, "cannot lower the priority of a job");
-                }
-                work(shard, &progress)
-            })
-        };
+        let begin = |(shard, progress): (S, Arc<JobProgress>)| scope.spawn(move || work(shard, &progress));
         let threads: Vec<_> = shards.into_iter().zip(windows).map(begin).collect();
         threads
             .into_iter()

@@ -61,7 +61,7 @@ fn state_of_job(state: JobState) -> &'static str {
 
 /// A quota that throttles a user is no problem of the node, nor is a refused Redis command.
 fn has_problem(troubles: Troubles) -> bool {
-    !troubles.without(Trouble::Throttled).without(Trouble::RedisRefused).is_empty()
+    !troubles.without(Trouble::Throttled).without(Trouble::RedisRefused).without(Trouble::HeldBack).is_empty()
 }
 
 /// The state of another member, in a few words.

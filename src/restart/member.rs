@@ -66,8 +66,8 @@ impl Restarter {
         let comparisons_left = status.sync.comparisons_left.saturating_sub(comparisons_of_move(&status.view));
         let sync = SyncState { comparisons_left, ..status.sync };
         let installation = marks.reservation(self.started_at.elapsed());
-        // Refused commands say nothing about the node, so they must not stop a rolling restart.
-        let troubles = status.troubles.without(Trouble::RedisRefused);
+        // These say nothing about the node, so they must not stop a rolling restart.
+        let troubles = status.troubles.without(Trouble::RedisRefused).without(Trouble::HeldBack);
         Ok(json_of(&RestartReadiness {
             name: status.name.clone(),
             start_id: self.start_id,

@@ -128,8 +128,8 @@ pub const FILL_DICTIONARIES_MAX: usize = 64;
 pub const FILL_DICTIONARY_BYTES_MAX: usize = 16 * 1024;
 /// The age from which on a piece takes no further virtual node. Its virtual nodes are not served until it is placed.
 pub const FILL_PIECE_AGE_MAX: Duration = Duration::from_secs(10);
-/// The rate below which requests do not slow down a shard that receives a fill, in bytes per second. It fills 170 GB in
-/// four hours.
+/// The rate below which the device does not slow down a shard that receives a fill, in bytes per second. It fills 170 GB
+/// in four hours.
 pub const FILL_BYTES_A_SECOND_MIN: NonZeroU64 = NonZeroU64::new(12_000_000).expect("it is more than 0");
 /// The pause of a fill whose source is busy or in another epoch.
 pub const FILL_RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -227,9 +227,6 @@ pub const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
 pub const REPAIR_INTERVAL: Duration = Duration::from_secs(3600);
 /// The bytes that a scan reads for each key in addition to the key itself: the size of its entry in a run's index.
 pub const SCANNED_ENTRY_BYTES: u64 = 64;
-/// The least time for each step of repair while requests keep the core busy. A step takes a few tenths of a millisecond,
-/// so repair then uses at most about a quarter of the core.
-pub const REPAIR_BUSY_STEP_TIME: Duration = Duration::from_millis(2);
 /// The least time for removing one hint or one key of a dropped keyspace. At this rate the removals fill a memtable in
 /// about a second, which is several times as long as its checkpoint takes.
 pub const REMOVAL_TIME: Duration = Duration::from_micros(10);
@@ -246,8 +243,6 @@ pub const FILL_PAGE_BYTES_SERVING: usize = 256 * 1024;
 /// The burst allowance of the repair rate limiter, as a duration. Repair pauses once it is this far ahead of its
 /// allowed rate. The burst is short, because client requests wait while repair works.
 pub const PACE_AHEAD: Duration = Duration::from_millis(10);
-/// The CPU load of a shard, in percent, above which repair slows down, because client requests start to queue.
-pub const BUSY_PERCENT: u8 = 80;
 /// The divisor that caps one replica group's share of the hint space, so that hints for one failed replica cannot fill
 /// it. A replica group is the set of keys with the same virtual node and replication factor.
 pub const HINT_VNODE_PART: u64 = 16;

@@ -1,12 +1,11 @@
 //! The reports of other operations to repair, and the interface of repair for `ShardCore`.
 
 use core::num::NonZeroU16;
-use core::time::Duration;
 use std::collections::BTreeMap;
 
 use super::behind_cause::BehindCause;
 use super::ended_pull::EndedPull;
-use super::rate_limiter::RepairTraffic;
+use super::rate_limiter::{RepairPauses, RepairTraffic, RepairWork};
 use super::scheduler::Tally;
 use super::self_checks::kinds::{FailedCheck, SelfCheck};
 use super::stalls::Stall;
@@ -166,17 +165,29 @@ impl RepairState {
 
 /// The rate of repair.
 impl RepairState {
-    pub(crate) fn set_load(&mut self, busy_percent: u8) {
-        self.rate_limiter.set_load(busy_percent);
+    pub(crate) fn set_has_requests(&mut self, has_requests: bool) {
+        self.rate_limiter.set_has_requests(has_requests);
     }
 
-    /// Returns the bytes scanned and received since the last call.
-    pub(crate) fn take_device_bytes(&mut self) -> u64 {
-        self.rate_limiter.take_device_bytes()
+    #[inline]
+    pub(crate) fn has_work(&self) -> bool {
+        self.rate_limiter.has_work()
     }
 
-    pub(crate) fn pause(&mut self, pause: Duration, now: Instant) {
-        self.rate_limiter.pause_for_device(pause, now);
+    pub(crate) fn charge_work(&mut self, now: Instant, charge: impl FnOnce(RepairWork) -> RepairPauses) {
+        let pauses = charge(self.rate_limiter.take_work());
+        self.rate_limiter.pause(pauses, now);
+    }
+
+    /// True if this shard lacks data, or fills a replica that does. A move adds a copy that nothing lacks, unless a member
+    /// is down.
+    pub(crate) fn is_restoring_copies(&self, members: &Membership, now: Instant) -> bool {
+        let view = members.view();
+        let is_reachable = |node| node == view.me || members.reach().peers().any(|peer| peer.node == node);
+        if view.is_moving() && view.ring.nodes().iter().all(|node| is_reachable(node.id)) {
+            return !self.is_whole();
+        }
+        !self.is_whole() || self.scheduler.tally().behind != 0 || self.rate_limiter.is_sending_fill(now)
     }
 }
 

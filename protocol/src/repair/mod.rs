@@ -128,6 +128,7 @@ pub(crate) use dropped_keyspaces::state::DroppedKeyspaces;
 pub(crate) use ingest::{import_copy, ingested, may_import_copy};
 pub(crate) use local_replica::LocalReplica;
 pub use messages::CursorBase;
+pub use rate_limiter::{RepairPauses, RepairWork};
 pub use record_check::{RecordCheck, RecordChunk, RecordVerdict};
 pub use repair_limits::RepairLimits;
 pub(crate) use saved::saved_timeline;

@@ -77,6 +77,8 @@ numbered! {
         RedisRefused = 36,
         /// More requests arrive than the node can serve, so it refuses some or lets them wait.
         Overloaded = 37,
+        /// Requests leave too little CPU for a move or for catching up. This is no fault of the cluster.
+        HeldBack = 38,
         /// A trouble that this version of rondo does not know.
         Unknown = 63,
     }
@@ -117,6 +119,7 @@ impl Trouble {
             Trouble::SelfCheckFailed => "self-check-failed",
             Trouble::RedisRefused => "redis-refused",
             Trouble::Overloaded => "overloaded",
+            Trouble::HeldBack => "held-back",
             Trouble::Unknown => "unknown",
         }
     }
@@ -155,6 +158,7 @@ impl Trouble {
             | Trouble::Throttled
             | Trouble::RedisRefused
             | Trouble::Overloaded
+            | Trouble::HeldBack
             | Trouble::CertificateExpired
             | Trouble::ClusterKeyApart => false,
         }
@@ -188,7 +192,7 @@ impl Troubles {
         Troubles(self.0 & !(1 << trouble as u8))
     }
 
-    /// The set for a program of version 0.3.0 or earlier, which would take the troubles of requests for faults of the node.
+    /// The set for a client of protocol version 4 or earlier, which takes each trouble for a fault of the node.
     #[must_use]
     pub fn without_those_of_requests(self) -> Troubles {
         let of_requests: Troubles = [
@@ -197,6 +201,7 @@ impl Troubles {
             Trouble::Throttled,
             Trouble::RedisRefused,
             Trouble::Overloaded,
+            Trouble::HeldBack,
         ]
         .into_iter()
         .collect();

@@ -19,6 +19,7 @@
 extern crate rondo_time_limit;
 
 pub mod admission;
+pub mod background;
 mod buffers;
 pub mod calls;
 pub mod clients;

@@ -259,7 +259,9 @@ fn batches_are_written_while_the_manifest_of_a_checkpoint_is_pending() {
 #[test]
 fn slow_syncs_lower_the_spare_rate_only_if_they_serve_requests() {
     use core::time::Duration;
+    use rondo_driver::background::TurnCpu;
     use rondo_storage::limits::{DEVICE_WINDOW, SPARE_RATE_MIN};
+    use rondo_storage::{CpuBudget, Limiters};
     for (is_request, expected) in [(true, Some(SPARE_RATE_MIN)), (false, None)] {
         let directory = tempfile::tempdir().expect("a directory");
         let (mut shard, mut log) = open(directory.path(), &["a"], &[]);
@@ -286,10 +288,12 @@ fn slow_syncs_lower_the_spare_rate_only_if_they_serve_requests() {
                 }
             }
             now.instant = now.instant + DEVICE_WINDOW;
-            assert!(shard.wants_device(now));
-            shard.share_device(now, &mut limiter, now.instant - NOW.instant);
+            assert!(shard.wants_limiters(now));
+            let limiters =
+                Limiters { device: &mut limiter, cpu: &mut CpuBudget::default(), now: now.instant - NOW.instant };
+            shard.share_limiters(now, TurnCpu { background: Duration::ZERO, available: 1.0 }, limiters);
         }
         assert!(20 <= shard.counters().wal_syncs);
-        assert_eq!(shard.spare_rate(), expected);
+        assert_eq!(shard.background_limits().spare_rate, expected);
     }
 }

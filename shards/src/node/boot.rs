@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use rondo_protocol::node::ShardIndex;
 use rondo_protocol::repair::RepairLimits;
-use rondo_storage::{NodeDir, RecoverOptions, Recovered, StoreConfig, StoreThread, WalLimits};
+use rondo_storage::{NodeDir, RecoverOptions, Recovered, ShardThrottle, StoreConfig, StoreThread, WalLimits};
 use socket2::Socket;
 
 use crate::config::{NodeConfig, RedisPort};
@@ -88,7 +88,7 @@ fn open_shard(
         rondo_storage::open_shard(path, &store, options).map_err(|error| StartError::store(shard, &error))?;
     tracing::info!(shard = shard.0, report = ?recovered.report, "recovered");
     sorted.set_free_min(config.disk_free_min_bytes);
-    let store_thread = StoreThread::spawn(format!("store-{}", shard.0), sorted);
+    let store_thread = StoreThread::spawn(format!("store-{}", shard.0), sorted, ShardThrottle::of(path));
     let store_thread = store_thread.map_err(StartError::Thread)?;
     let maintenance = Maintenance::new(path.to_owned(), config.keyring());
     Ok(OpenShard { recovered, store_thread, maintenance, repair: config.repair })

@@ -50,7 +50,7 @@ impl Node {
                 tasks: self.tasks.clone(),
                 scripts: self.scripts.clone(),
                 space: Arc::clone(&self.spaces[usize::from(index)].space),
-                device: rondo_storage::SharedDevice::of(&directory),
+                throttle: rondo_storage::ShardThrottle::of(&directory),
                 cache_limit: self.cache_limit.clone(),
             };
             let parts = ExecutorParts {

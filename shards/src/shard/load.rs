@@ -9,7 +9,7 @@ use rondo_protocol::now::Instant;
 /// Measures the current thread's load from the kernel's scheduler statistics.
 #[derive(Debug)]
 pub(crate) struct Load {
-    /// The thread's `schedstat` file; `None` if the kernel lacks it, in which case repair does not back off under load.
+    /// The thread's `schedstat` file; `None` if the kernel lacks it.
     schedstat: Option<File>,
     looked: Instant,
     /// Total time that the thread has spent running or waiting for a CPU core.

@@ -14,6 +14,7 @@
 use core::any::Any;
 use core::cell::RefCell;
 use core::panic::AssertUnwindSafe;
+use core::time::Duration;
 use std::panic::{catch_unwind, resume_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -31,7 +32,7 @@ use rondo_protocol::now::Now;
 use rondo_protocol::ring::ObjectKey;
 use rondo_protocol::standby::{StandbyOutcome, StandbyReply, StandbyRequest};
 use rondo_protocol::ticket::Origin;
-use rondo_storage::{FETCHED_TOGETHER_MAX, SharedDevice, StoreRequest, StoreThread};
+use rondo_storage::{FETCHED_TOGETHER_MAX, ShardThrottle, StoreRequest, StoreThread};
 
 use crate::limits::TURN_AGE_MAX;
 use crate::net::{Arrivals, ClientSockets, Peers};
@@ -76,7 +77,7 @@ pub(crate) struct Reactor {
 
     store_thread: StoreThread,
     pub(super) device_reader: DeviceReader<ReadId>,
-    device: SharedDevice,
+    throttle: ShardThrottle,
     pub(super) maintenance: Maintenance,
     pub(super) log_task: TaskSlot<WriterTask>,
     pub(super) housekeeping_task: TaskSlot<HousekeepingTask>,
@@ -113,7 +114,7 @@ pub(crate) struct ReactorParts {
     pub(crate) mesh: Mesh,
     pub(crate) tasks: Sender<TopologyTask>,
     pub(crate) space: Arc<FreeSpace>,
-    pub(crate) device: SharedDevice,
+    pub(crate) throttle: ShardThrottle,
     pub(crate) cache_limit: CacheLimit,
     pub(crate) scripts: ScriptThread,
 }
@@ -198,7 +199,7 @@ impl Reactor {
             gathered: Vec::new(),
             store_thread,
             device_reader,
-            device: parts.device,
+            throttle: parts.throttle,
             maintenance,
             log_task: TaskSlot::empty(),
             housekeeping_task: TaskSlot::empty(),
@@ -262,9 +263,6 @@ impl Reactor {
         self.peers.flush_if_due(self.driver.store().has_pending());
         self.flush_clients();
         self.wake_timer.set(self.driver.next_wake());
-        if self.driver.wants_device(self.now) {
-            self.device.try_with(|limiter, device_now| self.driver.share_device(self.now, limiter, device_now));
-        }
         self.measure(received_bytes);
     }
 
@@ -399,7 +397,16 @@ impl Reactor {
         let wall = now - self.now.instant;
         let long = self.turn_meter.end(self.index, wall);
         self.counters.long_turns += u64::from(long.is_some());
-        let steps = self.clients.measure(now) + self.driver.take_steps() + (received_bytes / COST_BYTES) as u64;
-        self.seconds.on_turn(steps, long.unwrap_or(wall));
+        let (steps, cpu) = (self.clients.measure(now) + self.driver.take_steps(), long.unwrap_or(wall));
+        self.seconds.on_turn(steps + (received_bytes / COST_BYTES) as u64, cpu);
+        if self.driver.wants_limiters(self.now) {
+            self.share_limiters(steps, cpu);
+        }
+    }
+
+    #[inline(never)]
+    fn share_limiters(&mut self, steps: u64, cpu: Duration) {
+        let turn = self.seconds.turn_cpu(steps, cpu);
+        self.throttle.try_with(|limiters| self.driver.share_limiters(self.now, turn, limiters));
     }
 }

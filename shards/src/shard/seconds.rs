@@ -7,13 +7,15 @@ use std::sync::Arc;
 
 use rondo_driver::Shard;
 use rondo_driver::admission::Headroom;
+use rondo_driver::background::TurnCpu;
 use rondo_driver::clients::limits::SECONDS_KEPT;
 use rondo_driver::clients::{ClientSecond, Clients};
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Instant;
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::limits::{LATE_PEERS_KEPT, SECOND};
+use crate::limits::{CORE_SHARE_MIN, LATE_PEERS_KEPT, SECOND};
+use crate::node::local_node::LocalNode;
 use crate::runtime::DeviceTimes;
 use crate::shard::load::Load;
 use crate::shard::slow_requests;
@@ -60,12 +62,19 @@ pub(crate) struct Seconds {
     /// The CPU time of the whole process up to then.
     process_cpu: Duration,
     headroom: Headroom,
+    /// The share of a core that the shard and its background work could get in the last second.
+    core_share: f64,
 }
 
 impl ShardWork {
     #[must_use]
     pub fn and(self, other: ShardWork) -> ShardWork {
         self.combined(other, u64::saturating_add, Duration::saturating_add)
+    }
+
+    /// The share of its core that the executor has got while it wanted it.
+    fn share_of_core(self) -> f64 {
+        if self.running.is_zero() { 1.0 } else { self.running.div_duration_f64(self.running + self.waiting) }
     }
 
     fn combined(
@@ -91,12 +100,17 @@ impl ShardWork {
 impl Seconds {
     pub(crate) fn new(shard: ShardIndex, log_times: Arc<DeviceTimes>, slow_after: Duration) -> Seconds {
         let (recent, total, process_cpu, headroom) = Default::default();
-        Seconds { shard, log_times, slow_after, recent, total, process_cpu, headroom }
+        Seconds { shard, log_times, slow_after, recent, total, process_cpu, headroom, core_share: 1.0 }
     }
 
     #[inline]
     pub(crate) fn on_turn(&mut self, steps: u64, cpu: Duration) {
         self.headroom.on_turn(steps, cpu);
+    }
+
+    /// The figures for the CPU budget after a turn with `steps` requests and messages.
+    pub(crate) fn turn_cpu(&self, steps: u64, cpu: Duration) -> TurnCpu {
+        TurnCpu { background: self.headroom.beyond(steps, cpu), available: self.core_share }
     }
 
     /// The headroom as of the last second.
@@ -113,15 +127,14 @@ impl Seconds {
         self.recent.iter().rev().take_while(|second| time < second.clients.ended).cloned().collect()
     }
 
-    /// Ends the current second if it has lasted that long, and logs its slow requests. `quota` is the CPU quota of the
-    /// process, in cores.
+    /// Ends the current second if it has lasted that long, and logs its slow requests.
     pub(crate) fn end_if_due(
         &mut self,
         now: Instant,
         driver: &mut Shard,
         clients: &mut Clients,
         load: &Load,
-        quota: f64,
+        node: &LocalNode,
     ) {
         if !self.is_due(now) {
             return;
@@ -137,7 +150,8 @@ impl Seconds {
         let before = core::mem::replace(&mut self.total, total);
         let work = total.combined(before, u64::saturating_sub, Duration::saturating_sub);
         let runnable = (work.running + work.waiting).div_duration_f64(second.ended - second.begun);
-        let available = (second.ended - second.begun).mul_f64(self.available_share(work, quota));
+        let available = (second.ended - second.begun).mul_f64(self.available_share(work, node.cpu_quota()));
+        self.core_share = work.share_of_core().min(node.cpu_quota() / f64::from(node.shards.get())).max(CORE_SHARE_MIN);
         let estimate = self.headroom.end_second(available);
         let is_overloaded = driver.end_second((100.0 * runnable) as u8, estimate);
         if is_overloaded && self.recent.back().is_none_or(|last| !last.is_overloaded) {
@@ -155,8 +169,7 @@ impl Seconds {
         if work.running.is_zero() {
             return quota.min(1.0);
         }
-        let of_core = work.running.div_duration_f64(work.running + work.waiting);
-        of_core.min(quota * work.running.div_duration_f64(of_process.max(work.running)))
+        work.share_of_core().min(quota * work.running.div_duration_f64(of_process.max(work.running)))
     }
 
     /// True if the current second has lasted that long at `now`.

@@ -101,15 +101,22 @@ pub(crate) async fn tick_loop(reactor: SharedReactor) {
             (reactor.now.instant, idle_time)
         });
         if idle_time <= TICK_INTERVAL {
-            sleep(TICK_INTERVAL).await;
+            timed_sleep(&reactor, TICK_INTERVAL).await;
         } else if rest.take(idle_time).await {
             // After a long rest the tick follows the input's turn at once, which saves a second wake-up.
             let left = reactor.with(|reactor| TICK_INTERVAL.saturating_sub(reactor.now.instant - ticked));
             if !left.is_zero() {
-                sleep(left).await;
+                timed_sleep(&reactor, left).await;
             }
         }
     }
+}
+
+/// Sleeps, and reports how late the shard wakes up. Other work waits for the shard as long as this timer does.
+async fn timed_sleep(reactor: &SharedReactor, duration: Duration) {
+    let began = std::time::Instant::now();
+    sleep(duration).await;
+    reactor.with(|reactor| reactor.driver.note_timer(duration, began.elapsed().saturating_sub(duration)));
 }
 
 impl Reactor {
@@ -150,7 +157,7 @@ impl Reactor {
             });
         }
         self.report_quota_use();
-        self.seconds.end_if_due(now, &mut self.driver, &mut self.clients, &self.ticks.load, self.local.cpu_quota());
+        self.seconds.end_if_due(now, &mut self.driver, &mut self.clients, &self.ticks.load, &self.local);
         if now - self.ticks.last_report >= REPORT_INTERVAL {
             self.ticks.last_report = now;
             self.sweep();
@@ -158,7 +165,6 @@ impl Reactor {
                 self.driver.set_anonymous_clients(self.local.anonymous_clients.count());
             }
             if let Some(busy_percent) = self.ticks.load.look(now) {
-                self.driver.set_load(busy_percent);
                 self.peers.note_load(busy_percent);
             }
             self.connection_limit.set_links(self.driver.links().of_node_max(), &mut self.clients);

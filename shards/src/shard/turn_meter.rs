@@ -6,8 +6,7 @@
 use core::time::Duration;
 
 use rondo_protocol::node::ShardIndex;
-use rondo_storage::StoreAnswer;
-use rustix::time::{ClockId, clock_gettime};
+use rondo_storage::{StoreAnswer, thread_cpu};
 
 use crate::limits::{LOGGED_TURN, LONG_TURN, TURN_TIME_PER_CPU_READING};
 
@@ -124,11 +123,6 @@ impl TurnMeter {
         let noted = WORDS.into_iter().filter(|(work, _)| self.work & work.bit() != 0);
         noted.map(|(_, word)| word).collect::<Vec<_>>().join(", ")
     }
-}
-
-fn thread_cpu() -> Duration {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
 #[cfg(test)]

@@ -89,7 +89,7 @@ impl Reporter {
             unsupported: Arc::clone(clients.unsupported()),
             answers: clients.answers().clone(),
             disk: driver.disk_report(),
-            spare_rate: driver.spare_rate(),
+            background: driver.background_limits(),
             store_trouble: driver.store_trouble().map(str::to_owned),
             links,
             peers: {

@@ -66,8 +66,7 @@ pub struct ShardReport {
     pub command_stats: CommandStats,
     pub unsupported: Arc<UnsupportedCounts>,
     pub disk: DiskReport,
-    /// The spare rate of the shard's device in bytes a second; `None` while it has no limit.
-    pub spare_rate: Option<u64>,
+    pub background: rondo_driver::background::BackgroundLimits,
     /// Why checkpoints cannot be written at present, or why the store thread has ended.
     pub store_trouble: Option<String>,
     /// The number of token ranges in which acknowledged writes were lost.

@@ -1,6 +1,6 @@
 //! Progress counters of a long-running job.
 
-use core::sync::atomic::{AtomicU64, Ordering};
+use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The progress of a job, readable from other threads.
 #[derive(Debug, Default)]
@@ -10,6 +10,8 @@ pub struct JobProgress {
     pub bytes: AtomicU64,
     /// The completed fraction of the work, from 0 to [`JobProgress::WHOLE`].
     pub done: AtomicU64,
+    /// True while requests leave the job less CPU than it would use.
+    pub is_held_back: AtomicBool,
 }
 
 impl JobProgress {

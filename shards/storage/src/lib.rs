@@ -97,8 +97,9 @@ pub use reads::scan::{Scan, Scanned};
 pub use record::{LogRecord, Lsn};
 pub use recovery::{RecoverOptions, Recovered, RecoveryReport, recover};
 pub use runs::{
-    Compacted, CompressedBytes, CompressionSettings, DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation,
-    DeviceWork, Findings, RunDisk, RunSetMark, RunStore, SharedDevice, StoreDamage, page_of,
+    Compacted, CompressedBytes, CompressionSettings, CoreLoad, CpuBudget, CpuNeed, DeviceLimiter, DeviceLoad,
+    DeviceMeter, DeviceOperation, DeviceWork, Findings, Limiters, RunDisk, RunSetMark, RunStore, ShardThrottle,
+    StoreDamage, page_of, thread_cpu,
 };
 pub use set_aside::{SetAside, is_set_aside, set_aside};
 pub use shard_losses::{LossAcceptance, damaged_keys, wound_outdated_copy};

@@ -99,18 +99,33 @@ pub const HEADROOM_BYTES_MAX: u64 = 2 << 30;
 pub const GROWTH_CHECK_BYTES: u64 = 1 << 20;
 /// The lowest spare rate of a device, in bytes a second. At this rate a backup reads a terabyte in nine hours.
 pub const SPARE_RATE_MIN: u64 = 32_000_000;
-/// The lowest rate of checkpoints, and of merges, while requests keep a core busy, in bytes a second. It takes about a
-/// twentieth of a core.
-pub const BUSY_CORE_RATE_MIN: u64 = 16_000_000;
-/// How long a report of a busy core counts. It spans the shard's next two reports.
-pub const CORE_BUSY_FOR: Duration = Duration::from_millis(250);
 /// The spare rate with which an idle device starts to serve requests, in bytes a second. Six slow windows reduce it to
 /// the minimum.
 pub const SPARE_RATE_START: u64 = 256_000_000;
 /// The interval at which the spare rate is adapted. It has enough requests for a P99 from 1,000 a second on.
 pub const DEVICE_WINDOW: Duration = Duration::from_millis(100);
-/// A device has no rate limits once it has served no request for this long.
-pub const DEVICE_IDLE_AFTER: Duration = Duration::from_secs(1);
+/// Background work has no limit on a device or a core that has served no request for this long.
+pub const UNLIMITED_AFTER: Duration = Duration::from_secs(1);
+/// The mean wait for a shard above which its CPU budget falls. A request waits a few times, within 10 ms.
+pub const CORE_WAIT_TARGET: Duration = Duration::from_millis(1);
+/// The least CPU budget, as a part of the CPU that the shard can get. With a whole core, a fill then moves about 10 MB a
+/// second.
+pub const CPU_FLOOR: f64 = 0.05;
+/// The same while repair restores lost copies.
+pub const CPU_FLOOR_RESTORING: f64 = 0.15;
+/// Each worker gets the floor divided by this number, whatever the others take.
+pub const CPU_FLOOR_WORKERS: f64 = 4.0;
+/// The CPU time of one step of all pulls and peers that a shard serves at once. Repair counts as a worker with such pieces.
+pub const REPAIR_ROUND_TIME: Duration = Duration::from_millis(3);
+/// The highest CPU budget that a job finds when it begins, as a part of the CPU that the shard can get.
+pub const CPU_SHARE_START: f64 = 0.2;
+/// The largest changes of the CPU budget in one [`DEVICE_WINDOW`]. From the start it reaches a core within a second.
+pub const CPU_SHARE_RISE_MAX: f64 = 1.25;
+pub const CPU_SHARE_FALL_MAX: f64 = 0.5;
+/// The part of an unused CPU budget that remains after each window. A job that waits for a disk keeps most of it.
+pub const CPU_SHARE_KEPT: f64 = 0.9;
+/// How long a shard reports that requests have held its background work back.
+pub const HELD_BACK_FOR: Duration = Duration::from_secs(3);
 /// How much unused time a rate limiter credits. It covers the time of a piece of work, and a late wake-up.
 pub const DEVICE_BURST: Duration = Duration::from_millis(10);
 /// The longest pause after a piece of background work. It also bounds how long a job takes to notice a cancellation.

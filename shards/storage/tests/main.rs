@@ -6,6 +6,7 @@ extern crate rondo_time_limit;
 mod accepted_losses;
 mod backup;
 mod compression;
+mod cpu_budget;
 mod crash_states;
 mod disk_health;
 mod dropped;

@@ -3,10 +3,10 @@
 use core::time::Duration;
 
 use rondo_storage::limits::{
-    BUSY_CORE_RATE_MIN, DEVICE_IDLE_AFTER, DEVICE_PAUSE_MAX, DEVICE_WINDOW, PIECE_BYTES, PIECE_BYTES_BEHIND,
-    QUICKEST_OPERATIONS, SPARE_RATE_MIN, SPARE_RATE_START,
+    DEVICE_PAUSE_MAX, DEVICE_WINDOW, PIECE_BYTES, PIECE_BYTES_BEHIND, QUICKEST_OPERATIONS, SPARE_RATE_MIN,
+    SPARE_RATE_START, UNLIMITED_AFTER,
 };
-use rondo_storage::{DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation, DeviceWork};
+use rondo_storage::{CpuBudget, DeviceLimiter, DeviceLoad, DeviceMeter, DeviceOperation, DeviceWork, Limiters};
 
 use crate::support::Dice;
 
@@ -35,6 +35,11 @@ impl Load {
     }
 }
 
+/// Charges a piece of work on an idle core.
+fn charge(device: &mut DeviceLimiter, work: DeviceWork, bytes: u64, now: Duration) -> Duration {
+    Limiters { device, cpu: &mut CpuBudget::default(), now }.charge(work, bytes, Duration::ZERO)
+}
+
 /// The bytes that each job has moved, and the largest backlog of checkpoints and merges in seconds of inflow.
 fn run(load: Load, dice: &mut Dice) -> (Vec<u64>, f64) {
     let mut limiter = DeviceLimiter::default();
@@ -52,7 +57,7 @@ fn run(load: Load, dice: &mut Dice) -> (Vec<u64>, f64) {
             let Some(worker) = (0..moved.len()).filter(has_work).min_by_key(|worker| free_at[*worker]) else { break };
             let work = [DeviceWork::Checkpoint, DeviceWork::Merge { pressure: 0.0 }].get(worker).copied();
             let now = free_at[worker].max(began) + PIECE_TIME;
-            let pause = limiter.charge(work.unwrap_or(DeviceWork::Spare), PIECE, now);
+            let pause = charge(&mut limiter, work.unwrap_or(DeviceWork::Spare), PIECE, now);
             assert!(pause <= DEVICE_PAUSE_MAX, "{pause:?}");
             (free_at[worker], moved[worker]) = (now + pause, moved[worker] + PIECE);
         }
@@ -95,7 +100,7 @@ fn jobs_together_stay_at_the_lowest_rate_while_requests_are_slow() {
 fn the_spare_rate_falls_above_one_slow_request_in_a_hundred_and_rises_only_if_it_is_used() {
     let (mut limiter, mut now) = (DeviceLimiter::default(), Duration::ZERO);
     let mut window = |slow, used| {
-        limiter.charge(DeviceWork::Spare, used, now);
+        limiter.charge_spare(used, now);
         now += DEVICE_WINDOW;
         limiter.report(DeviceLoad { logged_bytes: 0, operations: 1000, slow }, now);
         (limiter.spare_rate(now).expect("there are requests") as f64 / SPARE_RATE_START as f64 * 1000.0).round()
@@ -110,13 +115,13 @@ fn the_spare_rate_falls_above_one_slow_request_in_a_hundred_and_rises_only_if_it
 fn an_idle_device_and_a_merge_that_is_far_behind_have_no_limit() {
     let (mut limiter, now) = (DeviceLimiter::default(), DEVICE_WINDOW);
     limiter.report(DeviceLoad { logged_bytes: 1000, operations: 1, slow: 1 }, now);
-    let mut treatment = |work, now| (limiter.charge(work, 1 << 30, now), limiter.piece_bytes(work, now));
+    let mut treatment = |work, now| (charge(&mut limiter, work, 1 << 30, now), limiter.piece_bytes(work, now));
     let (limited, free) = ((DEVICE_PAUSE_MAX, PIECE_BYTES), (Duration::ZERO, PIECE_BYTES_BEHIND));
     assert_eq!(treatment(DeviceWork::Spare, now), limited);
     assert_eq!(treatment(DeviceWork::Merge { pressure: 0.9 }, now), limited);
     assert_eq!(treatment(DeviceWork::Merge { pressure: 1.0 }, now), free);
-    assert_eq!(treatment(DeviceWork::Spare, now + DEVICE_IDLE_AFTER), free);
-    assert_eq!(limiter.spare_rate(now + DEVICE_IDLE_AFTER), None);
+    assert_eq!(treatment(DeviceWork::Spare, now + UNLIMITED_AFTER), free);
+    assert_eq!(limiter.spare_rate(now + UNLIMITED_AFTER), None);
 }
 
 #[test]
@@ -131,27 +136,4 @@ fn an_operation_is_slow_beside_the_quickest_recent_one_of_its_kind() {
     assert_eq!([3, 4].map(|millis| slow(DeviceOperation::ColdRead, millis, 1)), [0, 1]);
     assert!(0 < slow(DeviceOperation::ColdRead, 9, 2 * QUICKEST_OPERATIONS));
     assert_eq!(slow(DeviceOperation::ColdRead, 9, 1), 0, "the device has become slower for good");
-}
-
-#[test]
-fn beside_a_busy_core_a_checkpoint_keeps_to_its_own_rate_and_still_ends() {
-    let bytes_a_second = |inflow: u64, is_core_busy: bool| {
-        let (mut limiter, mut now, mut moved) = (DeviceLimiter::default(), Duration::ZERO, 0);
-        for window in 1..=10 * SECONDS as u32 {
-            limiter.report(DeviceLoad { logged_bytes: inflow / 10, operations: 1000, slow: 0 }, now);
-            if is_core_busy {
-                limiter.report_busy_core(now);
-            }
-            while now < DEVICE_WINDOW * window {
-                now += PIECE_TIME + limiter.charge(DeviceWork::Checkpoint, PIECE, now);
-                moved += PIECE;
-            }
-        }
-        moved / SECONDS
-    };
-    assert!(SPARE_RATE_START <= bytes_a_second(0, false));
-    for (inflow, expected) in [(0, BUSY_CORE_RATE_MIN), (20_000_000, 80_000_000)] {
-        let found = bytes_a_second(inflow, true);
-        assert!(found.abs_diff(expected) < expected / 10, "{found} for {expected}");
-    }
 }

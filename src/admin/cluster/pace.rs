@@ -13,6 +13,10 @@ use crate::admin::refusals::Refusal;
 const STEP_TIME: Duration = Duration::from_secs(30);
 /// The time from the last copy of a step to the first one of the next: gossip, two agreements and the shortest rest.
 const STEP_CHANGE_TIME: Duration = Duration::from_secs(3);
+/// The fewest steps of a move on busy cores. A request for a moving key needs two quorums, and reads two disks.
+const BUSY_STEPS_MIN: u64 = 8;
+/// Such a step brings at least this many bytes. A smaller one would mostly consist of its [`STEP_CHANGE_TIME`].
+const BUSY_STEP_BYTES_MIN: u64 = 32 << 20;
 /// The fewest virtual nodes that a step brings to a shard.
 const STEP_VNODES_MIN: u64 = 2;
 
@@ -24,6 +28,7 @@ pub(super) struct MovePace {
     copy_time: Duration,
     /// False if no member has copied enough data since its start, so that the time rests on the configured limit.
     pub(super) is_measured: bool,
+    is_busy: bool,
 }
 
 impl MovePace {
@@ -35,7 +40,8 @@ impl MovePace {
         let is_source = |member: &usize| topology.owners.contains(&(*member as u16));
         let sending_rate: u64 = (0..rates.len()).filter(is_source).map(|member| rates[member]).sum();
         let sending = received_bytes(&traffic) as f64 / sending_rate.max(1) as f64;
-        Ok(MovePace { copy_time: Duration::from_secs_f64(receiving.fold(sending, f64::max)), traffic, is_measured })
+        let copy_time = Duration::from_secs_f64(receiving.fold(sending, f64::max));
+        Ok(MovePace { copy_time, traffic, is_measured, is_busy: space.has_busy_member() })
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -46,9 +52,10 @@ impl MovePace {
         self.copy_time + STEP_CHANGE_TIME * steps as u32
     }
 
-    /// Divides `goal` into steps of about [`STEP_TIME`].
+    /// Divides `goal` into steps of about [`STEP_TIME`], or into shorter ones on busy cores.
     pub(super) fn in_small_steps(&self, topology: &Topology, goal: Goal, shards: &[NonZeroU16]) -> Goal {
-        let steps = self.copy_time.div_duration_f64(STEP_TIME).ceil() as u64;
+        let steps_min = if self.is_busy { BUSY_STEPS_MIN.min(self.bytes() / BUSY_STEP_BYTES_MIN) } else { 0 };
+        let steps = steps_min.max(self.copy_time.div_duration_f64(STEP_TIME).ceil() as u64);
         let of_shard = |(member, shards): (&MemberTraffic, &NonZeroU16)| member.copies.div_ceil(shards.get().into());
         let most = self.traffic.iter().zip(shards).map(of_shard).max().unwrap_or(0);
         match steps {

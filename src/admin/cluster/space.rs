@@ -95,6 +95,10 @@ impl<'a> ClusterSpace<'a> {
         (self.topology.members.iter().map(rate).collect(), usual.is_some())
     }
 
+    pub(super) fn has_busy_member(&self) -> bool {
+        self.answers.values().any(|answer| answer.is_busy)
+    }
+
     /// The same figures for `topology`, which may be split or have further members.
     pub(super) fn in_topology<'b>(&self, topology: &'b Topology) -> ClusterSpace<'b> {
         ClusterSpace { topology, answers: self.answers.clone(), unanswered: self.unanswered.clone() }

@@ -113,6 +113,8 @@ impl Summary {
         // These concern programs and not the nodes, so they do not count as problems.
         let notices = [Trouble::RedisRefused, Trouble::Throttled]
             .map(|trouble| troubles.remove(&trouble).map(|ids| describe(trouble, &names(&ids), &facts)));
+        let held_back =
+            troubles.remove(&Trouble::HeldBack).map(|ids| describe(Trouble::HeldBack, &names(&ids), &facts));
         let suspected = troubles.remove(&Trouble::SelfCheckFailed);
         let mut refusing = troubles.remove(&Trouble::NoQuorum);
         // A member does not count replicas with a far clock, so a wrong clock is the cause to name.
@@ -179,7 +181,9 @@ impl Summary {
                 None => (all_is_well(members.len(), ring.keyless), None),
             },
         };
-        let others = said.chain(notices).map(|(text, remedy)| Problem { text, remedy }).collect();
+        // This notice explains why a move or a repair is slow, and means nothing without one.
+        let held_back = if remedy.is_some() { held_back } else { None };
+        let others = said.chain(held_back).chain(notices).map(|(text, remedy)| Problem { text, remedy }).collect();
         Summary { is_well: remedy.is_none(), text, remedy, moving, is_only_moving: is_fine && moving.is_some(), others }
     }
 }
@@ -263,6 +267,22 @@ mod tests {
     /// Checks the summary for two healthy nodes and one with this trouble.
     fn check_one(trouble: Trouble, text: &str, remedy: &str) {
         check([(WELL, IN_SYNC), (&[trouble], IN_SYNC), (WELL, IN_SYNC)], 0, text, remedy);
+    }
+
+    #[test]
+    fn work_that_requests_hold_back_is_named_only_with_that_work() {
+        let summary = |troubles: &[Trouble]| {
+            let report =
+                MemberReport { troubles: troubles.iter().copied().collect(), sync: IN_SYNC, unreachable: Vec::new() };
+            Summary::of(
+                &[Member { id: NodeId::of_name("n1"), name: "n1", report: Some(report), clock: None }],
+                RingFacts::default(),
+            )
+        };
+        assert_eq!(summary(&[Trouble::HeldBack]), summary(WELL));
+        let behind = summary(&[Trouble::Behind, Trouble::HeldBack]);
+        assert_eq!(behind.text, summary(&[Trouble::Behind]).text);
+        assert!(behind.others[0].text.starts_with("Requests hold back the copying of data on n1"), "{behind:?}");
     }
 
     #[test]

@@ -132,7 +132,21 @@ pub(super) const STORE: &[Family] = &[
         "rondo_device_spare_bytes_per_second",
         "Rate that repair, fills, backups and scrubs share on the shard's device; 0 while no request uses the device, \
          which lifts the limit",
-        Shard(|s| s.report.spare_rate.unwrap_or(0)),
+        Shard(|s| s.report.background.spare_rate.unwrap_or(0)),
+    ),
+    gauge(
+        "rondo_background_cpu_ratio",
+        "Share of a core that requests leave to the shard's background work; 1 while they do not limit it",
+        Each(&["shard"], |scrape, samples| {
+            for shard in &scrape.status.shards {
+                samples.add(&[&shard.shard.0], shard.report.background.cpu_share.unwrap_or(1.0).min(1.0));
+            }
+        }),
+    ),
+    gauge(
+        "rondo_background_held_back",
+        "1 while the shard's background work would run faster without requests",
+        Shard(|s| u64::from(s.report.background.is_held_back)),
     ),
     counter(
         "rondo_store_device_reads_total",

@@ -104,7 +104,8 @@ impl DrivenShard {
             directory.renew_incarnation(since.as_secs()).map_err(text)?;
         }
         let log = ShardLog::resume(StdDisk::open(&*path, keyring).map_err(text)?, &recovered, options.wal);
-        let store_thread = StoreThread::spawn("store thread".to_owned(), opened.sorted);
+        let store_thread =
+            StoreThread::spawn("store thread".to_owned(), opened.sorted, rondo_storage::ShardThrottle::of(&path));
         let incarnation = Incarnation(directory.identity().incarnation);
         let shard = Shard::new(ShardParts {
             index: ShardIndex(0),

@@ -24,6 +24,8 @@ const MESSAGE_MICROS: usize = 12;
 const REPLY_MICROS: usize = 12;
 const READ_MICROS: usize = 20;
 const APPEND_MICROS: usize = 8;
+/// The CPU time of a turn with a step of repair, beyond its messages.
+const REPAIR_MICROS: usize = 200;
 /// The time for which a read or a log operation occupies the device: 25,000 operations a second.
 const OPERATION_TIME: Duration = Duration::from_micros(40);
 /// The rate at which the whole disk reads large pieces, in bytes a microsecond. A piece delays all shards alike.
@@ -64,6 +66,9 @@ impl Default for Hardware {
 }
 
 impl Hardware {
+    /// The CPU time of a step of repair on a usual core.
+    pub const REPAIR_TIME: Duration = Duration::from_micros(REPAIR_MICROS as u64);
+
     /// The CPU time of an event with this output.
     pub fn event_time(&self, output: &Output, was_idle: bool) -> Duration {
         let replies = output.replies.iter().filter(|(_, reply, _)| !matches!(reply, DataReply::Refused { .. }));
@@ -71,6 +76,7 @@ impl Hardware {
             + WAKE_MICROS * usize::from(was_idle)
             + MESSAGE_MICROS * output.words.len()
             + REPLY_MICROS * replies.count()
+            + REPAIR_MICROS * output.repair_turns
             + READ_MICROS * output.reads.len()
             + APPEND_MICROS * output.appended.len();
         MICRO * micros as u32 * self.core_times
@@ -96,7 +102,7 @@ impl Hardware {
         let bytes = self.limiter.piece_bytes(DeviceWork::Spare, since_start);
         self.background_bytes += bytes;
         let time = self.device_time(MICRO * (bytes / DISK_BYTES_A_MICRO) as u32, now, random);
-        time + self.limiter.charge(DeviceWork::Spare, bytes as u64, since_start + time)
+        time + self.limiter.charge_spare(bytes as u64, since_start + time)
     }
 
     /// Queues an operation that occupies the device for `occupied`, and returns the time until it ends.

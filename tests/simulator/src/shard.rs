@@ -10,6 +10,7 @@ mod output;
 use core::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use rondo_driver::background::TurnCpu;
 use rondo_driver::clients::Clients;
 use rondo_driver::{LogDone, LogHousekeeper, LogTask, LogWriter, Outputs, ShardLog, ShardParts};
 use rondo_protocol::access::PeerCredentials;
@@ -27,8 +28,8 @@ use rondo_storage::catalogue::MemoryHome;
 use rondo_storage::limits::STORE_QUEUE_MAX;
 use rondo_storage::sorted_store::FlushTask;
 use rondo_storage::{
-    DeviceLimiter, DeviceWork, DiskCondition, ShardSizes, SortedStore, SortedStoreError, StoreWorker, WalLimits, Wound,
-    WoundCause,
+    CpuBudget, DeviceLimiter, DiskCondition, Limiters, ShardSizes, SortedStore, SortedStoreError, StoreWorker,
+    WalLimits, Wound, WoundCause,
 };
 
 use crate::catalogue;
@@ -59,8 +60,11 @@ pub struct SimShard {
     housekeeper: LogHalf<LogHousekeeper<SimDisk>>,
     /// Each shard has a disk of its own here.
     device: DeviceLimiter,
+    cpu: CpuBudget,
     pub worker: StoreWorker,
     pub reads: SlowReads,
+    /// The CPU time that the budget is charged for a step of repair.
+    pub repair_cpu: Duration,
     /// The pending flush task, which a real node runs on another thread.
     task: Option<FlushTask>,
     /// The result of that task, until the worker gets it.
@@ -121,6 +125,8 @@ impl SimShard {
             writer: LogHalf::new(writer),
             housekeeper: LogHalf::new(housekeeper),
             device: DeviceLimiter::default(),
+            cpu: CpuBudget::default(),
+            repair_cpu: Duration::ZERO,
             worker: StoreWorker::new(Box::new(catalogue::open(sorted.clone(), home))),
             reads: SlowReads::default(),
             task: None,
@@ -326,10 +332,8 @@ impl SimShard {
             self.outbox.delay.expire();
             self.driver.log_done(now, done, &mut self.outputs);
         }
-        if self.driver.wants_device(now) {
-            // A simulation stores too little to reach the spare rate, so a job beside it uses the rate up.
-            self.device.charge(DeviceWork::Spare, JOB_BYTES, since_start(now));
-            self.driver.share_device(now, &mut self.device, since_start(now));
+        if self.driver.wants_limiters(now) {
+            self.share_limiters(now, output);
         }
         self.outbox.end_turn(self.driver.store().has_pending(), output);
         while let Some(client) = self.clients.next_listed(now.instant) {
@@ -339,6 +343,14 @@ impl SimShard {
         }
         self.note_appends(output);
         output.shortcuts.extend(self.driver.take_shortcuts());
+    }
+
+    fn share_limiters(&mut self, now: Now, output: &mut Output) {
+        // A simulation stores too little to reach the spare rate, so a job uses the rate up.
+        self.device.charge_spare(JOB_BYTES, since_start(now));
+        output.repair_turns += usize::from(self.driver.core().has_repair_work());
+        let limiters = Limiters { device: &mut self.device, cpu: &mut self.cpu, now: since_start(now) };
+        self.driver.share_limiters(now, TurnCpu { background: self.repair_cpu, available: 1.0 }, limiters);
     }
 
     fn perform_link(&mut self, now: Now, action: LinkAction) {

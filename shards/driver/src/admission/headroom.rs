@@ -34,6 +34,15 @@ impl Headroom {
         self.products += steps * u64::from(cpu.subsec_nanos());
     }
 
+    /// The part of a turn's `cpu` that its `steps` do not explain.
+    pub fn beyond(&self, steps: u64, cpu: Duration) -> Duration {
+        cpu.saturating_sub(Duration::from_nanos((steps as f64 * self.step_nanos()) as u64))
+    }
+
+    fn step_nanos(&self) -> f64 {
+        self.recent_products / self.recent_squares.max(1.0)
+    }
+
     /// Ends a second in which the shard could have run for `available`. Returns the headroom, from 0 to 1.
     pub fn end_second(&mut self, available: Duration) -> f64 {
         let take = |sum: &mut u64| core::mem::take(sum) as f64;
@@ -41,8 +50,7 @@ impl Headroom {
         self.recent_available = STEP_RATE_KEPT * self.recent_available + available.as_nanos() as f64;
         self.recent_squares = STEP_COST_KEPT * self.recent_squares + take(&mut self.squares);
         self.recent_products = STEP_COST_KEPT * self.recent_products + take(&mut self.products);
-        let step_nanos = self.recent_products / self.recent_squares.max(1.0);
-        (1.0 - self.recent_steps * step_nanos / self.recent_available.max(1.0)).max(0.0)
+        (1.0 - self.recent_steps * self.step_nanos() / self.recent_available.max(1.0)).max(0.0)
     }
 }
 

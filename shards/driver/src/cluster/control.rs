@@ -295,7 +295,7 @@ fn post(cx: &mut ControlContext<'_>, letters: Letters) {
 /// Removes the troubles that a peer of this `version` would take for faults of the node, because it does not know them.
 fn troubles_for(version: PeerVersion, troubles: Troubles) -> Troubles {
     if version < PeerVersion::Nine {
-        troubles.without(Trouble::RedisRefused).without(Trouble::Overloaded)
+        troubles.without(Trouble::RedisRefused).without(Trouble::Overloaded).without(Trouble::HeldBack)
     } else {
         troubles
     }

@@ -144,6 +144,7 @@ fn refuses_requests(trouble: Trouble) -> bool {
         | Trouble::Throttled
         | Trouble::RedisRefused
         | Trouble::Overloaded
+        | Trouble::HeldBack
         | Trouble::FutureVersions
         | Trouble::NoQuorum
         | Trouble::DiskSlow

@@ -1,7 +1,6 @@
 //! Tracks the condition of the disk, and decides which kinds of writes the disk currently accepts.
 
 pub(crate) mod device_reads;
-pub(crate) mod device_share;
 
 use core::time::Duration;
 

@@ -17,8 +17,8 @@ use rondo_storage::{Attempt, Batch, DiskCondition, SegmentId, ShardStore};
 
 use super::write_throttle::WriteThrottle;
 use super::{HousekeepingTask, LogDone, WriterTask};
+use crate::background::BackgroundShare;
 use crate::disk::DiskMonitor;
-use crate::disk::device_share::DeviceShare;
 use crate::limits::{NOTE_AGAIN_AFTER, STOP_TRIES_FOR};
 use crate::phase::ShardPhase;
 use crate::store::checkpoint::Checkpoint;
@@ -70,7 +70,7 @@ pub(crate) struct WriterInputs<'a> {
     pub(crate) checkpoint: &'a Checkpoint,
     pub(crate) throttle: &'a mut WriteThrottle,
     pub(crate) disk: &'a mut DiskMonitor,
-    pub(crate) device: &'a mut DeviceShare,
+    pub(crate) background: &'a mut BackgroundShare,
 }
 
 /// The parts of a shard that the tasks of the log's housekeeper depend on.
@@ -101,13 +101,13 @@ impl LogState {
     /// Returns the next batch to write to the log. A batch that the disk has refused comes first, as soon as it may be
     /// retried. A new batch is formed only if there is no refused one.
     fn next_write(&mut self, now: Now, inputs: &mut WriterInputs<'_>) -> Option<WriterTask> {
-        let WriterInputs { phase, store, checkpoint, throttle, disk, device } = inputs;
+        let WriterInputs { phase, store, checkpoint, throttle, disk, background } = inputs;
         if self.held.is_some() && !disk.may_try(now) {
             return None;
         }
         let batch = self.held.take().or_else(|| {
             let batch = throttle.take_batch(now.instant, *phase, store, checkpoint)?;
-            device.note_logged(batch.payload_bytes() as u64);
+            background.note_logged(batch.payload_bytes() as u64);
             Some(batch)
         })?;
         debug_assert!(

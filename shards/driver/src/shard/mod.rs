@@ -66,6 +66,7 @@ use rondo_protocol::{Effects, Event, ShardCore};
 use rondo_storage::{ReadResult, Recovered, ShardStore, WoundCause};
 
 use crate::admission::AdmissionControl;
+use crate::background::BackgroundShare;
 use crate::calls::Calls;
 use crate::cluster::control::{Control, Rate};
 use crate::cluster::introduction::Introduction;
@@ -76,7 +77,6 @@ use crate::cluster::quotas::QuotaExchange;
 use crate::counters::StoreCounters;
 use crate::disk::DiskMonitor;
 use crate::disk::device_reads::DeviceReads;
-use crate::disk::device_share::DeviceShare;
 use crate::jobs::Jobs;
 use crate::log::tasks::LogState;
 use crate::log::write_throttle::WriteThrottle;
@@ -121,7 +121,7 @@ pub struct Shard {
     throttle: WriteThrottle,
     disk: DiskMonitor,
     device_reads: DeviceReads,
-    device: DeviceShare,
+    background: BackgroundShare,
 
     store: ShardStore,
     store_thread: StoreThread,
@@ -218,7 +218,7 @@ impl Shard {
             core,
             store,
             device_reads: DeviceReads::default(),
-            device: DeviceShare::default(),
+            background: BackgroundShare::default(),
             cold_reads: ColdReads::default(),
             cache_checks: CacheChecks::default(),
             bulk: BulkRequests::default(),

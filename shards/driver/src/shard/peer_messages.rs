@@ -88,7 +88,7 @@ impl Shard {
         (stamp, mut message): (Stamp, PeerMessage),
         out: &mut Outputs,
     ) {
-        self.device.note_message(&message);
+        self.background.note_message(&message);
         if let PeerMessage::Fetch { ticket, key, digest_only, cover, .. } = &mut message
             && let Some(answer) = self.answer_fetch(now, (from, stamp), (*ticket, key), *digest_only, cover)
         {

@@ -76,7 +76,7 @@ impl Shard {
     /// [`Shard::end_turn`] after it.
     pub fn read_done(&mut self, now: Now, id: ReadId, pages: io::Result<&mut [u8]>, out: &mut Outputs) {
         let (mut get, began) = self.device_reads.end(now.instant, id);
-        self.device.note_operation(DeviceOperation::ColdRead, now.instant - began);
+        self.background.note_operation(DeviceOperation::ColdRead, now.instant - began);
         self.counters.timed_reads += 1;
         self.counters.read_micros += (now.instant.0 - began.0) / 1000;
         if self.disk.condition() == DiskCondition::Stalled {
@@ -93,7 +93,7 @@ impl Shard {
         match step {
             ColdStep::Read(pages) => {
                 if self.core.is_repair_load(ticket) {
-                    self.device.note_repair(pages.bytes as u64);
+                    self.background.note_repair_read(pages.bytes as u64);
                 }
                 out.push(Output::Read { id: self.device_reads.begin(now.instant, get), pages });
             }

@@ -16,6 +16,7 @@ use rondo_storage::{DiskCondition, DiskReport};
 
 use super::Shard;
 use crate::admission::AdmissionCounters;
+use crate::background::BackgroundLimits;
 use crate::cluster::control::Control;
 use crate::cluster::introduction::Introduction;
 use crate::cluster::placement::{has_lost_only_copy, keys_in_cluster};
@@ -44,9 +45,13 @@ impl Shard {
         let is_told = |trouble: &Trouble| disk.is_none() || *trouble != Trouble::DiskFailing;
         // The time of a sync includes the waits for a core.
         let overloaded = self.admission.is_overloaded().then_some(Trouble::Overloaded);
+        // The report of a backup or a scrub says so itself.
+        let is_copying = || self.view().is_moving() || self.core.is_restoring_copies(now.instant);
+        let held_back = (self.background.limits().is_held_back && is_copying()).then_some(Trouble::HeldBack);
         core.filter(is_told)
             .filter(|trouble| overloaded.is_none() || *trouble != Trouble::DiskSlow)
             .chain(overloaded)
+            .chain(held_back)
             .chain(disk)
             .chain(store)
             .chain(backlog)
@@ -155,9 +160,8 @@ impl Shard {
         self.catalogue.report()
     }
 
-    /// The spare rate of the shard's device in bytes a second; `None` while it has no limit.
-    pub fn spare_rate(&self) -> Option<u64> {
-        self.device.spare_rate()
+    pub fn background_limits(&self) -> BackgroundLimits {
+        self.background.limits()
     }
 
     /// The keys with most siblings of which this node is a replica.

@@ -83,7 +83,13 @@ impl Shard {
         self.cursor_saver.save_if_due(now.instant, core, store_thread);
         self.bound_saver.save_if_due(now.instant, core, store_thread);
         self.sibling_keys.save(now.instant, false, core.view(), store_thread);
-        self.catalogue.tick(now, *phase, (store, core.foreign_keys()), store_thread);
+        self.catalogue.tick(
+            now,
+            *phase,
+            self.background.is_in_debt(now.instant),
+            (store, core.foreign_keys()),
+            store_thread,
+        );
         self.delete_flush.flush_if_due(now.instant, core.keyspaces_removed(), self.checkpoint.finished_at(), store);
         if !core.view().dropped.is_empty()
             && core.is_settled()

@@ -4,9 +4,10 @@ use core::time::Duration;
 
 use rondo_protocol::Event;
 use rondo_protocol::now::Now;
-use rondo_storage::{Attempt, DeviceLimiter, DeviceOperation, ShardSizes, StoreJob, WriteFailure};
+use rondo_storage::{Attempt, DeviceOperation, Limiters, ShardSizes, StoreJob, WriteFailure};
 
 use super::Shard;
+use crate::background::TurnCpu;
 use crate::disk::DiskAssessment;
 use crate::log::tasks::{HousekeeperInputs, WriterInputs};
 use crate::log::{LogDone, LogTask};
@@ -18,14 +19,14 @@ impl Shard {
     /// Starts the next task of the writer and of the housekeeper, if they are idle.
     pub(super) fn begin_log_task(&mut self, now: Now, out: &mut Outputs) {
         let may_write = !self.has_unrecorded_rollback();
-        let Shard { log, store, checkpoint, throttle, disk, device, .. } = self;
+        let Shard { log, store, checkpoint, throttle, disk, background, .. } = self;
         let phase = self.phase;
         if log.is_sealing() || log.give_up(now.instant, phase) {
             return;
         }
         if may_write
             && let Some(task) =
-                log.begin_writer_task(now, &mut WriterInputs { phase, store, checkpoint, throttle, disk, device })
+                log.begin_writer_task(now, &mut WriterInputs { phase, store, checkpoint, throttle, disk, background })
         {
             out.push(Output::Log(LogTask::Writer(task)));
         }
@@ -44,7 +45,7 @@ impl Shard {
                 self.disk.written(attempt);
                 self.look_at_disk(now, out);
                 self.throttle.written(now.instant);
-                self.device.note_operation(DeviceOperation::LogSync, took);
+                self.background.note_operation(DeviceOperation::LogSync, took);
                 self.counters.wal_syncs += 1;
                 self.counters.wal_bytes += bytes as u64;
                 self.store.committed(upto);
@@ -190,24 +191,23 @@ impl Shard {
             self.handle(now, Event::DiskChanged { state }, out);
         }
     }
+}
 
-    /// True if the caller should call [`Shard::share_device`]. Ask after each turn. The call may be left to a later turn.
-    pub fn wants_device(&mut self, now: Now) -> bool {
-        self.device.note_repair(self.core.take_repair_bytes());
-        self.device.is_due(now.instant)
+/// The limits of background work.
+impl Shard {
+    /// Records that a timer of `slept` has woken the shard `delay` late.
+    pub fn note_timer(&mut self, slept: Duration, delay: Duration) {
+        self.background.note_timer(slept, delay);
     }
 
-    /// Charges the recent work of repair to the limiter of the shard's device, and reports the load if that is due.
-    /// `device_now` is the time on the clock that all users of the limiter share.
-    pub fn share_device(&mut self, now: Now, limiter: &mut DeviceLimiter, device_now: Duration) {
-        self.device.share(now.instant, &mut self.core, limiter, device_now);
+    /// True if the caller should call [`Shard::share_limiters`]. Ask after each turn. The call may be left to a later turn.
+    #[inline]
+    pub fn wants_limiters(&self, now: Now) -> bool {
+        self.background.is_due(now.instant, &self.core)
     }
 
-    /// Reports the percentage of time that this shard was busy since the last call. Repair yields a busy core only to
-    /// requests.
-    pub fn set_load(&mut self, busy_percent: u8) {
-        let busy_percent = if self.device.had_requests() { busy_percent } else { 0 };
-        self.core.set_load(busy_percent);
-        self.device.set_load(busy_percent);
+    /// Charges the recent work of repair to the limiters, and reports the load if that is due.
+    pub fn share_limiters(&mut self, now: Now, turn: TurnCpu, limiters: Limiters<'_>) {
+        self.background.share(now.instant, &mut self.core, self.admission.is_overloaded(), turn, limiters);
     }
 }

@@ -68,11 +68,12 @@ impl CatalogueJobs {
     }
 
     /// Drives the background work of the catalogue. Collects the last job's report, and sends the next job to the store
-    /// thread if it is due. Called on each tick.
+    /// thread if it is due. Called on each tick. `is_in_debt` is true while the CPU budget is used up.
     pub(crate) fn tick(
         &mut self,
         now: Now,
         phase: ShardPhase,
+        is_in_debt: bool,
         (store, foreign): (&ShardStore, Option<ForeignKeys>),
         thread: &mut StoreThread,
     ) {
@@ -82,7 +83,7 @@ impl CatalogueJobs {
         }
         // A sample of the next memtable would replace that of the frozen one, whose deletes would then not count.
         let recent = if store.has_unwritten_memtable() { None } else { self.sample_memtable(now.instant, store) };
-        if recent.is_some() || self.is_job_due(now.instant) {
+        if recent.is_some() || self.is_job_due(now.instant, is_in_debt) {
             self.foreign.on_job(store.last_lsn(), foreign);
             self.start_job(now, recent, store, thread);
         }
@@ -110,8 +111,9 @@ impl CatalogueJobs {
         self.report = Arc::new(report);
     }
 
-    fn is_job_due(&self, now: Instant) -> bool {
-        let interval = if self.report.has_work { CATALOGUE_STEP_INTERVAL } else { CATALOGUE_REPORT_INTERVAL };
+    fn is_job_due(&self, now: Instant, is_in_debt: bool) -> bool {
+        let interval =
+            if self.report.has_work && !is_in_debt { CATALOGUE_STEP_INTERVAL } else { CATALOGUE_REPORT_INTERVAL };
         self.asked_at.is_none_or(|asked_at| asked_at + interval <= now)
     }
 

@@ -55,7 +55,7 @@ pub fn copy_shard(
         return Err(BackupError::Parent(format!("shard {} {what}", part.shard)));
     }
     let (shard, read_bytes) = (part.shard, snapshot.read_bytes.clone());
-    let rate_limiter = SpareThrottle::new(snapshot.device.clone());
+    let rate_limiter = SpareThrottle::new(snapshot.throttle.clone());
     let base = parents.and_then(|parents| parents.newest().shards[usize::from(shard)].mark);
     let selection = snapshot.select(base, Lsn(part.upto));
     let Selection { mark, changes, sources, losses } =
@@ -69,7 +69,7 @@ pub fn copy_shard(
             return Err(BackupError::Cut);
         }
         progress.advance(1, bytes.into(), (token.0 >> 112) as u64, JobProgress::WHOLE);
-        rate_limiter.spend(1, bytes.into());
+        rate_limiter.spend(1, bytes.into(), progress);
         Ok(())
     })?;
     progress.advance(0, 0, 1, 1);

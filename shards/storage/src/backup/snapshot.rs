@@ -8,7 +8,7 @@ use crate::cluster_keys::Keyring;
 use crate::disk::StdDisk;
 use crate::record::Lsn;
 use crate::runs::{
-    Layout, RunChanges, RunInventory, RunName, RunSetMark, SharedDevice, Source, UnloadedRun, absent_runs,
+    Layout, RunChanges, RunInventory, RunName, RunSetMark, ShardThrottle, Source, UnloadedRun, absent_runs,
     look_at_footers,
 };
 use crate::set_aside::unix_seconds;
@@ -30,8 +30,7 @@ pub struct ShardSnapshot {
     marked: RunInventory,
     /// The runs that the inventory lists, and that are missing.
     missing: Vec<RunName>,
-    /// The device that holds the files, whose rate limiter paces the backup.
-    pub(super) device: SharedDevice,
+    pub(super) throttle: ShardThrottle,
     /// Counts the bytes that are read from the files.
     pub(super) read_bytes: Arc<AtomicU64>,
 }
@@ -63,7 +62,15 @@ impl ShardSnapshot {
             absent => absent.map_err(failed)?,
         };
         let missing = missing.iter().filter_map(|(file, _)| RunName::parse(file)).collect();
-        Ok(ShardSnapshot { disk, runs, inventory, marked, missing, device: SharedDevice::of(shard_path), read_bytes })
+        Ok(ShardSnapshot {
+            disk,
+            runs,
+            inventory,
+            marked,
+            missing,
+            throttle: ShardThrottle::of(shard_path),
+            read_bytes,
+        })
     }
 
     /// Loads the runs that may have changes since `base`, and closes the others. `upto` is the record up to which the

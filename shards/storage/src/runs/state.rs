@@ -28,7 +28,7 @@ use super::journal::purge_list::PurgeList;
 use super::journal::recorder::{JournalRecorder, RunEffect};
 use super::name::{Area, RunName};
 use super::publication::InventoryFile;
-use super::rate_limit::device::SharedDevice;
+use super::rate_limit::throttle::ShardThrottle;
 use super::run_set::{Part, RunIndex, RunSet};
 use super::side_file::remove_file;
 use crate::planted::{StorageBug, is_planted};
@@ -125,7 +125,7 @@ impl<D: RunDisk> StoreState<D> {
         home: D,
         limits: RunLimits,
         index_bytes_max: usize,
-        device: Option<SharedDevice>,
+        throttle: Option<ShardThrottle>,
     ) -> io::Result<StoreState<D>> {
         let replaced = read_replaced(&disk);
         let inventory = InventoryFile::open(home, &disk, &replaced)?;
@@ -144,7 +144,7 @@ impl<D: RunDisk> StoreState<D> {
             }
         }
         let journal = Mutex::new(JournalRecorder::open(&disk)?);
-        let signal = CompactionSignal::new(device);
+        let signal = CompactionSignal::new(throttle);
         let (written_bytes, merged_bytes, horizon, is_full) = Default::default();
         let state = StoreState {
             disk,
@@ -199,7 +199,7 @@ impl<D: RunDisk> StoreState<D> {
 
     /// True if this is the store of a node, and its disk has ample space beside `bytes` more bytes.
     pub(super) fn has_ample_room(&self, bytes: u64) -> bool {
-        self.signal.device.is_some() && !self.is_full() && self.has_room(bytes + AMPLE_FREE_BYTES)
+        self.signal.throttle.is_some() && !self.is_full() && self.has_room(bytes + AMPLE_FREE_BYTES)
     }
 
     /// Charges compaction for `bytes` bytes; see [`CompactionSignal::spend`]. A full disk has no rate limit.

@@ -12,8 +12,8 @@ use super::lookup::Lookup;
 use super::name::Area;
 use super::name::RunName;
 use super::pages::PageBuffers;
-use super::rate_limit::device::{SharedDevice, Unpaid};
 use super::rate_limit::pace::DeviceWork;
+use super::rate_limit::throttle::{ShardThrottle, Unpaid};
 use super::run_set::Part;
 use super::state::StoreState;
 use crate::background_thread;
@@ -70,8 +70,13 @@ impl RunStore {
         let disk = StdDisk::open(path, &config.keyring).map_err(failed)?;
         remove_old_index(path).map_err(failed)?;
         let home = StdDisk::open(path.join(".."), &config.keyring).map_err(failed)?;
-        let state =
-            StoreState::open(disk, home, RunLimits::default(), config.filter_bytes, Some(SharedDevice::of(path)));
+        let state = StoreState::open(
+            disk,
+            home,
+            RunLimits::default(),
+            config.filter_bytes,
+            Some(ShardThrottle::of(&path.join(".."))),
+        );
         let state = Arc::new(state.map_err(failed)?);
         state.signal.wake();
         let shared = state.clone();
@@ -212,7 +217,7 @@ impl<D: RunDisk> RunStore<D> {
             if !state.has_room(table.bytes()) {
                 return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough disk space for a new data file"));
             }
-            let (device, unpaid) = (state.signal.device.as_ref(), Unpaid::default());
+            let (throttle, unpaid) = (state.signal.throttle.as_ref(), Unpaid::default());
             state.write_run(NEW_RUN, |mut writer| {
                 if state.has_ample_room(table.bytes()) {
                     writer.preallocate(table.bytes());
@@ -222,10 +227,10 @@ impl<D: RunDisk> RunStore<D> {
                     let kind = if object.is_some() { Kind::Object } else { Kind::Removed };
                     let object = object.map(Bytes::as_ref).unwrap_or_default();
                     writer.append(&key, lsn, kind, object)?;
-                    if let Some(device) = device
+                    if let Some(throttle) = throttle
                         && let Some(bytes) = unpaid.add((key.len() + object.len()) as u64 + INDEX_ENTRY_BYTES)
                     {
-                        pause_checkpoint(device, bytes, &mut writer, || table.is_awaited() || state.is_full());
+                        pause_checkpoint(throttle, bytes, &mut writer, || table.is_awaited() || state.is_full());
                     }
                 }
                 state.add(NEW_RUN, writer, table.last_lsn())
@@ -246,7 +251,7 @@ impl<D: RunDisk> RunStore<D> {
 
 /// Charges a piece of a checkpoint, and sleeps as long as the rate limiter requires and `is_urgent` returns false.
 fn pause_checkpoint<D: RunDisk>(
-    device: &SharedDevice,
+    throttle: &ShardThrottle,
     bytes: u64,
     writer: &mut RunWriter<D>,
     is_urgent: impl Fn() -> bool,
@@ -254,8 +259,8 @@ fn pause_checkpoint<D: RunDisk>(
     if is_urgent() {
         return writer.set_write_bytes(PIECE_BYTES_BEHIND);
     }
-    writer.set_write_bytes(device.piece_bytes(DeviceWork::Checkpoint));
-    let until = Instant::now() + device.charge(DeviceWork::Checkpoint, bytes);
+    writer.set_write_bytes(throttle.piece_bytes(DeviceWork::Checkpoint));
+    let until = Instant::now() + throttle.charge(DeviceWork::Checkpoint, bytes);
     while !is_urgent()
         && let Some(left) = until.checked_duration_since(Instant::now())
     {

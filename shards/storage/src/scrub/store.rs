@@ -10,7 +10,8 @@ use crate::keys::{split_stored_key, token_at};
 use crate::limits::{MERGE_AHEAD_BYTES, SCRUB_SAVE_BYTES};
 use crate::record::Lsn;
 use crate::runs::{
-    Kind, ReadAhead, Run, RunDisk, RunName, SharedDevice, Source, SpareThrottle, entries, live_runs, look, missing_runs,
+    Kind, ReadAhead, Run, RunDisk, RunName, ShardThrottle, Source, SpareThrottle, entries, live_runs, look,
+    missing_runs,
 };
 use crate::set_aside::unix_seconds;
 use crate::sorted_store::{STORE_DIR, is_damage};
@@ -70,7 +71,7 @@ pub fn check_shard_store(
     let disk = StdDisk::of_existing(path.clone(), keyring);
     let position = options.resumes.then(|| ScrubPosition::read(&disk)).flatten().unwrap_or_default();
     let found = position.findings(&path);
-    let rate_limiter = SpareThrottle::new(SharedDevice::of(shard_path));
+    let rate_limiter = SpareThrottle::new(ShardThrottle::of(shard_path));
     let mut scrub = StoreScrub {
         path,
         disk,
@@ -183,7 +184,7 @@ impl StoreScrub<'_> {
             ended?;
             self.progress.advance(objects, bytes, place, all);
             thread::sleep(began.elapsed() * self.options.rest_times);
-            self.rate_limiter.spend(objects, bytes);
+            self.rate_limiter.spend(objects, bytes, self.progress);
         }
         Ok(ControlFlow::Continue(()))
     }

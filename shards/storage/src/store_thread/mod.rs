@@ -12,6 +12,7 @@ pub(crate) mod worker;
 use crate::background_thread;
 use crate::limits::STORE_QUEUE_MAX;
 use crate::panics::panic_text;
+use crate::runs::ShardThrottle;
 use crate::sorted_store::{FlushTask, SortedStore, SortedStoreError};
 use crate::store_thread::worker::{StoreAnswer, StoreRequest, StoreWorker};
 use core::time::Duration;
@@ -30,11 +31,11 @@ pub struct StoreThread {
 impl StoreThread {
     /// Starts the store thread under the name `name`. `store` must already be open. Open it and call this function from
     /// an unpinned thread, because new threads inherit the CPU affinity of their parent.
-    pub fn spawn(name: String, store: Box<dyn SortedStore>) -> io::Result<StoreThread> {
+    pub fn spawn(name: String, store: Box<dyn SortedStore>, throttle: ShardThrottle) -> io::Result<StoreThread> {
         let (request_sender, requests) = flume::bounded(STORE_QUEUE_MAX);
         let (answer_sender, answers) = flume::bounded(STORE_QUEUE_MAX);
-        let (tasks, done) = start_flush_thread(format!("{name}-flush"))?;
-        let mut turns = Turns { requests, answers: answer_sender, tasks, done, is_alone: false };
+        let (tasks, done) = start_flush_thread(format!("{name}-flush"), throttle.clone())?;
+        let mut turns = Turns { requests, answers: answer_sender, tasks, done, throttle, is_alone: false };
         background_thread::spawn(name, move || turns.run_guarded(StoreWorker::new(store)))?;
         Ok(StoreThread { requests: request_sender, answers })
     }
@@ -55,7 +56,7 @@ impl StoreThread {
 type Flushed = Result<(), SortedStoreError>;
 
 /// Starts the thread that runs the worker's flush tasks. It exits when the task channel closes.
-fn start_flush_thread(name: String) -> io::Result<(Sender<FlushTask>, Receiver<Flushed>)> {
+fn start_flush_thread(name: String, throttle: ShardThrottle) -> io::Result<(Sender<FlushTask>, Receiver<Flushed>)> {
     // A capacity of 1 suffices, because the worker starts a task only after the previous one has finished.
     let (tasks, given) = flume::bounded::<FlushTask>(1);
     let (finished, done) = flume::bounded(1);
@@ -64,6 +65,7 @@ fn start_flush_thread(name: String) -> io::Result<(Sender<FlushTask>, Receiver<F
             let flushed = catch_unwind(AssertUnwindSafe(task)).unwrap_or_else(|panic| {
                 Err(SortedStoreError::Failed(format!("internal error: a write panicked: {}", panic_text(&*panic))))
             });
+            throttle.charge_thread();
             if finished.send(flushed).is_err() {
                 return;
             }
@@ -91,6 +93,7 @@ struct Turns {
     answers: Sender<StoreAnswer>,
     tasks: Sender<FlushTask>,
     done: Receiver<Flushed>,
+    throttle: ShardThrottle,
     /// True once the shard has dropped its handle on the store thread.
     is_alone: bool,
 }
@@ -122,6 +125,7 @@ impl Turns {
                 Moment::Lost => return Err("a background thread of the storage engine has exited"),
             }
             worker.step(start.elapsed());
+            self.throttle.charge_thread();
             if let Some(task) = worker.take_task() {
                 self.tasks.send(task).map_err(|_| "a background thread of the storage engine has exited")?;
             }
@@ -162,7 +166,8 @@ mod tests {
     #[test]
     fn a_thread_whose_handle_is_gone_ends() {
         let store = Box::new(MemorySortedStore::new());
-        let thread = StoreThread::spawn("store-test".to_owned(), store).expect("a thread");
+        let thread =
+            StoreThread::spawn("store-test".to_owned(), store, ShardThrottle::of(".".as_ref())).expect("a thread");
         let answers = thread.answers().clone();
         drop(thread);
         assert!(matches!(answers.recv_timeout(Duration::from_secs(60)), Ok(StoreAnswer::Stopped)));

@@ -151,7 +151,8 @@ fn follow<Q>(admin: &AdminAddress, route: &Route<Q, AcceptedJob>, params: Q) -> 
                 heard_at = Instant::now();
                 let progress = &job.progress;
                 bar.set_position((progress.share * BAR_STEPS as f64) as u64);
-                bar.set_message(format!("{} keys, {}", progress.keys, HumanBytes(progress.bytes)));
+                let note = if job.message.is_empty() { String::new() } else { format!(", {}", job.message) };
+                bar.set_message(format!("{} keys, {}{note}", progress.keys, HumanBytes(progress.bytes)));
                 if job.state != JobState::Running {
                     bar.finish_and_clear();
                     return Ok(job);

@@ -204,6 +204,10 @@ pub(super) fn describe(trouble: Trouble, names: &Names<'_>, facts: &Facts<'_>) -
              nodes."
                 .into(),
         ),
+        Trouble::HeldBack => (
+            format!("Requests hold back the copying of data on {list}, which takes only the CPU that they leave."),
+            "It still ends, and the time left includes that. To end it sooner, lower the load.".into(),
+        ),
         Trouble::Unknown => (
             format!("{list} reports a problem that this version of rondo does not know."),
             "Run `rondo status --admin ADDR` for that node, with the rondo version that runs there.".into(),

@@ -50,6 +50,8 @@ pub struct Output {
     pub read_time: Duration,
     /// An error that no injected fault can explain.
     pub broken: Option<String>,
+    /// The turns in which repair has taken a step.
+    pub repair_turns: usize,
 }
 
 /// A shard's command to a peer connection.

@@ -16,6 +16,7 @@ use rondo_storage::{RecoverOptions, StoreLimits, WalLimits, recover};
 use super::{Occurrence, ShardLife, World};
 use crate::catalogue;
 use crate::cluster;
+use crate::costs::Hardware;
 use crate::disk::poll;
 use crate::fault::{DiskMode, Fault, FaultKind, RunsMode, Seat};
 use crate::node::{NodeState, Recovery};
@@ -347,6 +348,9 @@ impl World {
         let (disk, sorted) = (node.disks[index].clone(), node.sorted[index].clone());
         let mut shard = SimShard::new(parts, disk, sorted, &node.catalogues[index], wal);
         shard.reads = SlowReads::new(self.profile.page);
+        if self.profile.has_costs || self.profile.page.is_some() {
+            shard.repair_cpu = Hardware::REPAIR_TIME;
+        }
         if self.profile.rewinds_clocks {
             shard.driver.rewind_clock(node.now(now));
         }

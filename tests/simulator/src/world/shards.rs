@@ -21,6 +21,10 @@ use crate::shard_event::ShardEvent;
 
 /// The minimum time between ticks, so that a shard with an unchanged deadline does not loop at the same instant.
 const TICK_GAP: Duration = Duration::from_millis(1);
+/// The time between two ticks of a real shard that has requests.
+const TICK_INTERVAL: Duration = Duration::from_millis(5);
+/// The delay of each tick on a core without spare time. Its mean is above the budget's target at one tick in 100 ms.
+const FULL_CORE_WAIT: Duration = Duration::from_millis(20);
 /// The minimum interval at which a shard sends its state to the first shard of its node.
 const PART_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -263,9 +267,13 @@ impl World {
         let now = self.now();
         let planned = &mut self.nodes[of.seat.0].ticks[usize::from(of.shard.0)];
         // Ignore a stale tick event that an earlier tick has superseded.
-        if planned.is_some_and(|planned| planned <= now) {
-            *planned = None;
-            self.act(of, "tick", SimShard::tick);
+        if let Some(planned) = planned.take_if(|planned| *planned <= now) {
+            // With large stores every core counts as full, so all work must end at the floor of the CPU budget.
+            let delay = if self.profile.page.is_some() { FULL_CORE_WAIT } else { now - planned };
+            self.act(of, "tick", |shard, now, output| {
+                shard.driver.note_timer(TICK_INTERVAL, delay);
+                shard.tick(now, output);
+            });
             self.send_shard_state(of);
             self.report_quota_use(of);
         }

@@ -1,10 +1,9 @@
-//! Wakes the compaction thread, and performs the pauses that the rate limiter in [`crate::runs::rate_limit::pace`]
-//! decides on.
+//! Wakes the compaction thread, and performs the pauses that [`crate::runs::rate_limit`] decides on.
 
 use super::pressure::write_delay_per_mib;
 use crate::panics::lock;
-use crate::runs::rate_limit::device::{SharedDevice, Unpaid};
 use crate::runs::rate_limit::pace::DeviceWork;
+use crate::runs::rate_limit::throttle::{ShardThrottle, Unpaid};
 use core::time::Duration;
 use std::io;
 use std::sync::{Condvar, Mutex, PoisonError};
@@ -17,7 +16,7 @@ pub(in crate::runs) struct CompactionSignal {
     state: Mutex<State>,
     changed: Condvar,
     /// `None` if compaction has no thread of its own, in which case it never pauses.
-    pub(in crate::runs) device: Option<SharedDevice>,
+    pub(in crate::runs) throttle: Option<ShardThrottle>,
 }
 
 #[derive(Debug, Default)]
@@ -33,8 +32,8 @@ struct State {
 }
 
 impl CompactionSignal {
-    pub(in crate::runs) fn new(device: Option<SharedDevice>) -> CompactionSignal {
-        CompactionSignal { state: Mutex::default(), changed: Condvar::new(), device }
+    pub(in crate::runs) fn new(throttle: Option<ShardThrottle>) -> CompactionSignal {
+        CompactionSignal { state: Mutex::default(), changed: Condvar::new(), throttle }
     }
 
     /// Wakes the compaction thread to check for work.
@@ -77,7 +76,7 @@ impl CompactionSignal {
     /// True while compaction has work.
     pub(in crate::runs) fn is_busy(&self) -> bool {
         let state = lock(&self.state);
-        self.device.is_some() && (state.is_due || state.is_working)
+        self.throttle.is_some() && (state.is_due || state.is_working)
     }
 
     pub(in crate::runs) fn set_pressure(&self, pressure: f64) {
@@ -117,7 +116,7 @@ impl CompactionSignal {
     /// The size of compaction's next read or write; `None` without a thread.
     pub(in crate::runs) fn piece_bytes(&self) -> Option<usize> {
         let pressure = lock(&self.state).pressure;
-        self.device.as_ref().map(|device| device.piece_bytes(DeviceWork::Merge { pressure }))
+        self.throttle.as_ref().map(|throttle| throttle.piece_bytes(DeviceWork::Merge { pressure }))
     }
 
     /// Charges `bytes` bytes that compaction has read or written, and sleeps if a pause is due. Returns true if they
@@ -126,11 +125,11 @@ impl CompactionSignal {
     /// # Errors
     /// `Interrupted` if the store is closing and the work must stop.
     pub(in crate::runs) fn spend(&self, bytes: u64) -> io::Result<bool> {
-        let Some(device) = &self.device else { return Ok(false) };
+        let Some(throttle) = &self.throttle else { return Ok(false) };
         let mut state = lock(&self.state);
         let piece = state.unpaid.add(bytes);
         if let Some(bytes) = piece {
-            let pause = device.charge(DeviceWork::Merge { pressure: state.pressure }, bytes);
+            let pause = throttle.charge(DeviceWork::Merge { pressure: state.pressure }, bytes);
             state.paused += pause;
             let rested = self.changed.wait_timeout_while(state, pause, |state| !state.is_stopping);
             state = rested.unwrap_or_else(PoisonError::into_inner).0;

@@ -10,21 +10,18 @@
 //! the *spare rate*, which falls when requests become slow. A single feedback loop for both kinds fails: it starves
 //! merges until their backlog forces them to run in bursts.
 //!
-//! While requests keep a core busy, necessary work does not use the spare rate. Its threads share the cores with the
-//! shards, and at the speed of the device they would take half of one for as long as a checkpoint lasts.
-//!
 //! Each rate is a token bucket. A worker charges a piece of work, and then pauses for the time that it is given.
 //!
 //! Invariants:
-//! 1. The spare rate is at least [`SPARE_RATE_MIN`], and no pause exceeds [`DEVICE_PAUSE_MAX`]. So every job progresses
+//! 1. The spare rate is at least [`SPARE_RATE_MIN`], and no pause exceeds a second. So every job progresses
 //!    under any latency.
 //! 2. Necessary work never runs slower than its own rate, whatever the spare rate and however many jobs share it.
 //! 3. A device that serves no requests has no limit.
 
+use super::bucket::Bucket;
 use super::device_load::DeviceLoad;
 use crate::limits::{
-    BUSY_CORE_RATE_MIN, CORE_BUSY_FOR, DEVICE_BURST, DEVICE_IDLE_AFTER, DEVICE_PAUSE_MAX, DEVICE_WINDOW, PIECE_BYTES,
-    PIECE_BYTES_BEHIND, SPARE_RATE_MIN, SPARE_RATE_START,
+    DEVICE_WINDOW, PIECE_BYTES, PIECE_BYTES_BEHIND, SPARE_RATE_MIN, SPARE_RATE_START, UNLIMITED_AFTER,
 };
 use crate::runs::compaction::pressure::FULL_SPEED;
 use core::time::Duration;
@@ -63,7 +60,6 @@ pub struct DeviceLimiter {
     spare_used: u64,
     /// When a request last used the device.
     requested_at: Option<Duration>,
-    core_busy_until: Duration,
     /// In bytes a second, like `spare_rate`.
     inflow: f64,
     spare_rate: f64,
@@ -75,19 +71,8 @@ pub struct DeviceLimiter {
 impl Default for DeviceLimiter {
     fn default() -> DeviceLimiter {
         let (window_began, load, spare_used, requested_at, checkpoints, merges, spare) = Default::default();
-        let (inflow, spare_rate, core_busy_until) = (0.0, SPARE_RATE_START as f64, Duration::ZERO);
-        DeviceLimiter {
-            window_began,
-            load,
-            spare_used,
-            requested_at,
-            core_busy_until,
-            inflow,
-            spare_rate,
-            checkpoints,
-            merges,
-            spare,
-        }
+        let (inflow, spare_rate) = (0.0, SPARE_RATE_START as f64);
+        DeviceLimiter { window_began, load, spare_used, requested_at, inflow, spare_rate, checkpoints, merges, spare }
     }
 }
 
@@ -107,11 +92,6 @@ impl DeviceLimiter {
         }
     }
 
-    /// Notes that requests keep the core of a shard busy.
-    pub fn report_busy_core(&mut self, now: Duration) {
-        self.core_busy_until = now + CORE_BUSY_FOR;
-    }
-
     fn end_window(&mut self, now: Duration) {
         let seconds = (now - core::mem::replace(&mut self.window_began, now)).as_secs_f64();
         let (load, used) = (core::mem::take(&mut self.load), core::mem::take(&mut self.spare_used));
@@ -124,34 +104,55 @@ impl DeviceLimiter {
         }
     }
 
-    /// Charges a piece of work that reads and writes `bytes` bytes in all. Returns how long the worker must pause
-    /// before its next piece.
-    pub fn charge(&mut self, work: DeviceWork, bytes: u64, now: Duration) -> Duration {
-        let Some(own_rate) = self.own_rate(work, now) else { return Duration::ZERO };
-        let spare = self.spare.after(bytes, self.spare_rate, now);
-        let bucket = match work {
-            DeviceWork::Checkpoint => Some(&mut self.checkpoints),
-            DeviceWork::Merge { .. } => Some(&mut self.merges),
-            DeviceWork::Spare => None,
-        };
-        if let Some(bucket) = bucket {
-            let is_core_busy = now < self.core_busy_until;
-            let rate = if is_core_busy { own_rate.max(BUSY_CORE_RATE_MIN as f64) } else { own_rate };
-            let own = bucket.after(bytes, rate, now);
-            if is_core_busy || own.pause(now) <= spare.pause(now) {
-                *bucket = own;
-                return own.pause(now);
+    /// Charges `bytes` to the rate that is reserved for `work`, unless that demands a longer pause than `pause_max`. Returns
+    /// the pause if it has charged them.
+    pub(super) fn charge_own_rate(
+        &mut self,
+        work: DeviceWork,
+        bytes: u64,
+        pause_max: Duration,
+        now: Duration,
+    ) -> Option<Duration> {
+        let (bucket, rate) = match work {
+            DeviceWork::Checkpoint => (&mut self.checkpoints, CHECKPOINT_TIMES_INFLOW * self.inflow),
+            DeviceWork::Merge { pressure } if FULL_SPEED <= pressure => return Some(Duration::ZERO),
+            DeviceWork::Merge { pressure } => {
+                (&mut self.merges, MERGE_TIMES_INFLOW * self.inflow / (FULL_SPEED - pressure))
             }
+            DeviceWork::Spare => return None,
+        };
+        let charged = bucket.after(bytes as f64 / rate.max(1.0), now);
+        if pause_max < charged.pause(now) {
+            return None;
         }
-        self.spare = spare;
+        *bucket = charged;
+        Some(charged.pause(now))
+    }
+
+    /// Charges `bytes` to the spare rate. Returns how long the worker must pause before its next piece.
+    pub fn charge_spare(&mut self, bytes: u64, now: Duration) -> Duration {
+        if self.is_idle(now) {
+            return Duration::ZERO;
+        }
+        self.spare = self.spare.after(bytes as f64 / self.spare_rate, now);
         self.spare_used = self.spare_used.saturating_add(bytes);
-        spare.pause(now)
+        self.spare.pause(now)
+    }
+
+    /// The pause that [`DeviceLimiter::charge_spare`] would return.
+    pub(super) fn spare_pause_after(&self, bytes: u64, now: Duration) -> Duration {
+        if self.is_idle(now) {
+            Duration::ZERO
+        } else {
+            self.spare.after(bytes as f64 / self.spare_rate, now).pause(now)
+        }
     }
 
     /// The size of the next read or write of `work`, in bytes. Small pieces delay requests less, and large ones move
     /// more data.
     pub fn piece_bytes(&self, work: DeviceWork, now: Duration) -> usize {
-        if self.own_rate(work, now).is_some() { PIECE_BYTES } else { PIECE_BYTES_BEHIND }
+        let is_behind = matches!(work, DeviceWork::Merge { pressure } if FULL_SPEED <= pressure);
+        if is_behind || self.is_idle(now) { PIECE_BYTES_BEHIND } else { PIECE_BYTES }
     }
 
     /// The spare rate in bytes a second; `None` while there is no limit.
@@ -159,36 +160,7 @@ impl DeviceLimiter {
         (!self.is_idle(now)).then_some(self.spare_rate as u64)
     }
 
-    /// The rate that is reserved for `work`, in bytes a second; `None` if it has no limit.
-    fn own_rate(&self, work: DeviceWork, now: Duration) -> Option<f64> {
-        match work {
-            _ if self.is_idle(now) => None,
-            DeviceWork::Checkpoint => Some(CHECKPOINT_TIMES_INFLOW * self.inflow),
-            DeviceWork::Merge { pressure } => {
-                (pressure < FULL_SPEED).then(|| MERGE_TIMES_INFLOW * self.inflow / (FULL_SPEED - pressure))
-            }
-            DeviceWork::Spare => Some(0.0),
-        }
-    }
-
     fn is_idle(&self, now: Duration) -> bool {
-        self.requested_at.is_none_or(|at| at + DEVICE_IDLE_AFTER <= now)
-    }
-}
-
-/// A token bucket, stored as the time at which all charged work is paid for.
-#[derive(Clone, Copy, Debug, Default)]
-struct Bucket(Duration);
-
-impl Bucket {
-    /// The bucket after a charge of `bytes` at `rate` bytes a second.
-    fn after(self, bytes: u64, rate: f64, now: Duration) -> Bucket {
-        let seconds = (bytes as f64 / rate.max(1.0)).min((DEVICE_PAUSE_MAX + DEVICE_BURST).as_secs_f64());
-        let paid = self.0.max(now.saturating_sub(DEVICE_BURST)) + Duration::from_secs_f64(seconds);
-        Bucket(paid.min(now + DEVICE_PAUSE_MAX))
-    }
-
-    fn pause(self, now: Duration) -> Duration {
-        self.0.saturating_sub(now)
+        self.requested_at.is_none_or(|at| at + UNLIMITED_AFTER <= now)
     }
 }
