@@ -88,8 +88,6 @@ pub const CLIENT_EVENTS_LATE: Duration = Duration::from_millis(200);
 pub const OLDEST_CLIENT_EVERY: usize = 16;
 /// A link's bytes begin a new turn if the current one is older than this. Their clocks are compared with the turn's time.
 pub const TURN_AGE_MAX: Duration = Duration::from_millis(10);
-/// The least share of a core that a shard assumes it can get. It keeps the floor of background work above zero.
-pub const CORE_SHARE_MIN: f64 = 0.01;
 /// The interval at which a shard publishes its status report for other threads to read.
 pub const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// The period for which a shard keeps its slowest requests, and logs them.

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use flume::Sender;
 use rondo_driver::admission::limits::COST_BYTES;
+use rondo_driver::background::TurnCpu;
 use rondo_driver::calls::CallAnswer;
 use rondo_driver::clients::{Clients, Destination, ScriptCall, busy};
 use rondo_driver::{HousekeepingTask, LogTask, Output, Outputs, ReadId, WriterTask};
@@ -406,7 +407,8 @@ impl Reactor {
 
     #[inline(never)]
     fn share_limiters(&mut self, steps: u64, cpu: Duration) {
-        let turn = self.seconds.turn_cpu(steps, cpu);
+        let available = (self.local.cpu_quota() / f64::from(self.local.shards.get())).min(1.0);
+        let turn = TurnCpu { background: self.seconds.beyond(steps, cpu), available };
         self.throttle.try_with(|limiters| self.driver.share_limiters(self.now, turn, limiters));
     }
 }

@@ -7,15 +7,13 @@ use std::sync::Arc;
 
 use rondo_driver::Shard;
 use rondo_driver::admission::Headroom;
-use rondo_driver::background::TurnCpu;
 use rondo_driver::clients::limits::SECONDS_KEPT;
 use rondo_driver::clients::{ClientSecond, Clients};
 use rondo_protocol::node::{NodeId, ShardIndex};
 use rondo_protocol::now::Instant;
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::limits::{CORE_SHARE_MIN, LATE_PEERS_KEPT, SECOND};
-use crate::node::local_node::LocalNode;
+use crate::limits::{LATE_PEERS_KEPT, SECOND};
 use crate::runtime::DeviceTimes;
 use crate::shard::load::Load;
 use crate::shard::slow_requests;
@@ -62,19 +60,12 @@ pub(crate) struct Seconds {
     /// The CPU time of the whole process up to then.
     process_cpu: Duration,
     headroom: Headroom,
-    /// The share of a core that the shard and its background work could get in the last second.
-    core_share: f64,
 }
 
 impl ShardWork {
     #[must_use]
     pub fn and(self, other: ShardWork) -> ShardWork {
         self.combined(other, u64::saturating_add, Duration::saturating_add)
-    }
-
-    /// The share of its core that the executor has got while it wanted it.
-    fn share_of_core(self) -> f64 {
-        if self.running.is_zero() { 1.0 } else { self.running.div_duration_f64(self.running + self.waiting) }
     }
 
     fn combined(
@@ -100,7 +91,7 @@ impl ShardWork {
 impl Seconds {
     pub(crate) fn new(shard: ShardIndex, log_times: Arc<DeviceTimes>, slow_after: Duration) -> Seconds {
         let (recent, total, process_cpu, headroom) = Default::default();
-        Seconds { shard, log_times, slow_after, recent, total, process_cpu, headroom, core_share: 1.0 }
+        Seconds { shard, log_times, slow_after, recent, total, process_cpu, headroom }
     }
 
     #[inline]
@@ -108,9 +99,9 @@ impl Seconds {
         self.headroom.on_turn(steps, cpu);
     }
 
-    /// The figures for the CPU budget after a turn with `steps` requests and messages.
-    pub(crate) fn turn_cpu(&self, steps: u64, cpu: Duration) -> TurnCpu {
-        TurnCpu { background: self.headroom.beyond(steps, cpu), available: self.core_share }
+    /// See [`Headroom::beyond`].
+    pub(crate) fn beyond(&self, steps: u64, cpu: Duration) -> Duration {
+        self.headroom.beyond(steps, cpu)
     }
 
     /// The headroom as of the last second.
@@ -127,14 +118,15 @@ impl Seconds {
         self.recent.iter().rev().take_while(|second| time < second.clients.ended).cloned().collect()
     }
 
-    /// Ends the current second if it has lasted that long, and logs its slow requests.
+    /// Ends the current second if it has lasted that long, and logs its slow requests. `quota` is the CPU quota of the
+    /// process, in cores.
     pub(crate) fn end_if_due(
         &mut self,
         now: Instant,
         driver: &mut Shard,
         clients: &mut Clients,
         load: &Load,
-        node: &LocalNode,
+        quota: f64,
     ) {
         if !self.is_due(now) {
             return;
@@ -150,8 +142,7 @@ impl Seconds {
         let before = core::mem::replace(&mut self.total, total);
         let work = total.combined(before, u64::saturating_sub, Duration::saturating_sub);
         let runnable = (work.running + work.waiting).div_duration_f64(second.ended - second.begun);
-        let available = (second.ended - second.begun).mul_f64(self.available_share(work, node.cpu_quota()));
-        self.core_share = work.share_of_core().min(node.cpu_quota() / f64::from(node.shards.get())).max(CORE_SHARE_MIN);
+        let available = (second.ended - second.begun).mul_f64(self.available_share(work, quota));
         let estimate = self.headroom.end_second(available);
         let is_overloaded = driver.end_second((100.0 * runnable) as u8, estimate);
         if is_overloaded && self.recent.back().is_none_or(|last| !last.is_overloaded) {
@@ -169,7 +160,8 @@ impl Seconds {
         if work.running.is_zero() {
             return quota.min(1.0);
         }
-        work.share_of_core().min(quota * work.running.div_duration_f64(of_process.max(work.running)))
+        let of_core = work.running.div_duration_f64(work.running + work.waiting);
+        of_core.min(quota * work.running.div_duration_f64(of_process.max(work.running)))
     }
 
     /// True if the current second has lasted that long at `now`.

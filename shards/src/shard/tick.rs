@@ -157,7 +157,7 @@ impl Reactor {
             });
         }
         self.report_quota_use();
-        self.seconds.end_if_due(now, &mut self.driver, &mut self.clients, &self.ticks.load, &self.local);
+        self.seconds.end_if_due(now, &mut self.driver, &mut self.clients, &self.ticks.load, self.local.cpu_quota());
         if now - self.ticks.last_report >= REPORT_INTERVAL {
             self.ticks.last_report = now;
             self.sweep();
