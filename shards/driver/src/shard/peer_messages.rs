@@ -34,7 +34,10 @@ impl Shard {
         while let Ok(true) = decoded {
             decoded = decode_some(version, said, &mut heard);
             self.steps += heard.len() as u64;
-            self.fetch_ahead_for(&heard);
+            // A single message has no other work that its prefetch could overlap with.
+            if 1 < heard.len() {
+                self.fetch_ahead_for(&heard);
+            }
             if let Some((stamp, _)) = heard.first() {
                 self.link_delays.on_message((link, from.node), stamp.clock, now.instant);
             }
@@ -61,10 +64,8 @@ impl Shard {
 
     /// Prefetches into the CPU cache the stored objects and the in-progress operations that these peer messages refer
     /// to.
+    #[inline(never)]
     fn fetch_ahead_for(&self, messages: &[(Stamp, PeerMessage)]) {
-        if messages.len() < 2 {
-            return; // There is no other work that a prefetch could overlap with.
-        }
         // Few fetches ask for the full object.
         let mut read = Expected::new(Purpose::Digest);
         let mut merged = Expected::new(Purpose::Write);

@@ -140,12 +140,16 @@ impl Shard {
         if self.store.checkpoint_due() || self.jobs.want_checkpoint() {
             self.checkpoint.begin(now.instant, &mut self.store, &self.disk, &mut self.floor, self.core.latest_time());
         }
-        let is_awaited = self.jobs.want_checkpoint() || self.phase != ShardPhase::Serving;
-        let is_short_of_space = self.store.is_overloaded() || self.disk.is_full();
-        if is_awaited || is_short_of_space || self.checkpoint.is_outpaced(now.instant, &self.store) {
+        if self.store.has_unwritten_memtable() && self.is_checkpoint_urgent(now) {
             self.store.hurry_checkpoint();
         }
         self.checkpoint.flush(out);
+    }
+
+    fn is_checkpoint_urgent(&self, now: Now) -> bool {
+        let is_awaited = self.jobs.want_checkpoint() || self.phase != ShardPhase::Serving;
+        let is_short_of_space = self.store.is_overloaded() || self.disk.is_full();
+        is_awaited || is_short_of_space || self.checkpoint.is_outpaced(now.instant, &self.store)
     }
 
     /// While the disk is full, periodically checkpoints deletes, so that the space of the deleted data can be freed.
