@@ -42,7 +42,6 @@ impl Reactor {
     /// Registers the socket of a new client connection, and processes `received`, the bytes that followed the client's
     /// handshake message. The caller must spawn the task that reads from the returned `Source`.
     pub(super) fn add_client(&mut self, client: Ticket, socket: Rc<Socket>, received: &[u8]) -> Source {
-        socket.set_of_client();
         self.client_sockets.all.insert(client, socket);
         self.clients.receive(client, received, self.now.instant);
         self.process_client(client);

@@ -102,11 +102,6 @@ pub(super) fn polled<T: AsFd>(io: T) -> io::Result<Polled<T>> {
     Polled::new(&EventLoop::current().poller, io)
 }
 
-/// Tells the executor's poller whether a crowd of clients waits for admission.
-pub(crate) fn set_crowded(is_crowded: bool) {
-    EventLoop::with_current(|event_loop| event_loop.poller.is_crowded.set(is_crowded));
-}
-
 /// Yields to other tasks if the current task has already called this function `STEPS_PER_TURN` times in its current
 /// poll.
 pub(crate) async fn yield_if_needed() {

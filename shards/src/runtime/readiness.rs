@@ -16,9 +16,6 @@ pub(super) struct Readiness {
     /// True if the other side has closed the connection, or an error has occurred. From then on, reads never block.
     has_ended: Cell<bool>,
     task: RefCell<Option<Waker>>,
-    is_of_client: Cell<bool>,
-    /// The events that the poller has not announced yet.
-    deferred: Cell<EventFlags>,
 }
 
 impl Readiness {
@@ -67,24 +64,6 @@ impl Readiness {
     /// Clears the writable flag after a write has found the kernel's send buffer full.
     pub(super) fn note_full(&self) {
         self.is_writable.set(false);
-    }
-
-    /// Lets the events of other descriptors overtake those of this one.
-    pub(super) fn set_of_client(&self) {
-        self.is_of_client.set(true);
-    }
-
-    pub(super) fn is_of_client(&self) -> bool {
-        self.is_of_client.get()
-    }
-
-    /// Keeps `events` for [`Readiness::announce_deferred`]. Returns true if they are the first ones.
-    pub(super) fn defer(&self, events: EventFlags) -> bool {
-        self.deferred.replace(self.deferred.get() | events).is_empty()
-    }
-
-    pub(super) fn announce_deferred(&self) {
-        self.update(self.deferred.take());
     }
 
     /// Updates the readiness from an epoll event, and wakes the waiting task if it changed.

@@ -100,11 +100,6 @@ impl Stream {
         self.socket.readiness.listen(cx);
     }
 
-    /// Marks the connection as a client's. Links, timers and disks are then served before it.
-    pub(crate) fn set_of_client(&self) {
-        self.socket.readiness.set_of_client();
-    }
-
     /// Wakes the task that waits for this connection.
     pub(crate) fn wake(&self) {
         self.socket.readiness.wake();
