@@ -82,6 +82,12 @@ pub const INODES_FREE_MIN: u64 = 32;
 pub const SHARD_SILENT_AFTER: Duration = Duration::from_secs(1);
 /// A link's bytes begin a new turn if the current one is older than this. Their clocks are compared with the turn's time.
 pub const TURN_AGE_MAX: Duration = Duration::from_millis(10);
+/// The connections of a crowd that are read before links, timers and disks are polled again.
+pub const CROWD_EVENTS_AT_ONCE: usize = 32;
+/// If a connection has waited this long to be read, the newest ones are read first.
+pub const CLIENT_EVENTS_LATE: Duration = Duration::from_millis(200);
+/// One in this many reads then still goes to the oldest connection, so that each is read in the end.
+pub const OLDEST_CLIENT_EVERY: usize = 16;
 /// The interval at which a shard publishes its status report for other threads to read.
 pub const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// The period for which a shard keeps its slowest requests, and logs them.

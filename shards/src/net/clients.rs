@@ -1,6 +1,7 @@
 //! The sockets of client connections. Performs the I/O that [`rondo_driver::clients`] decides on.
 
 use core::task::{Context, Poll, ready};
+use std::io;
 use std::rc::Rc;
 
 use ahash::AHashMap;
@@ -42,6 +43,7 @@ impl Reactor {
     /// Registers the socket of a new client connection, and processes `received`, the bytes that followed the client's
     /// handshake message. The caller must spawn the task that reads from the returned `Source`.
     pub(super) fn add_client(&mut self, client: Ticket, socket: Rc<Socket>, received: &[u8]) -> Source {
+        socket.set_of_client();
         self.client_sockets.all.insert(client, socket);
         self.clients.receive(client, received, self.now.instant);
         self.process_client(client);
@@ -59,6 +61,7 @@ impl Reactor {
         let next = self.clients.next(client);
         socket.set_paused(next == clients::Next::Room);
         let read = match next {
+            clients::Next::Read if socket.has_departed() => Some(Err(io::ErrorKind::TimedOut.into())),
             clients::Next::Read => Some(ready!(socket.poll_read(cx, self.clients.room(client)))),
             clients::Next::Farewell => {
                 socket.shutdown_write();

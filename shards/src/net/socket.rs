@@ -68,6 +68,16 @@ impl Socket {
         *self.connected.borrow_mut() = connected;
     }
 
+    /// See [`Stream::set_of_client`].
+    pub(crate) fn set_of_client(&self) {
+        self.stream.set_of_client();
+    }
+
+    /// See [`Stream::has_departed`].
+    pub(crate) fn has_departed(&self) -> bool {
+        self.stream.has_departed()
+    }
+
     /// Appends the available bytes to `buffer` up to its capacity, or registers the task's waker.
     pub(crate) fn poll_read(&self, cx: &mut Context<'_>, buffer: &mut BytesMut) -> Poll<io::Result<usize>> {
         let polled = self.channel.borrow_mut().poll_read(&self.stream, &self.traffic.buffers, cx, buffer);

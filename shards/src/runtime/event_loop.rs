@@ -19,7 +19,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_lite::future::yield_now;
 use rondo_protocol::ticket::Ticket;
@@ -100,6 +100,16 @@ pub(crate) fn spawn(future: impl Future<Output = ()> + 'static) {
 /// See [`Polled::new`].
 pub(super) fn polled<T: AsFd>(io: T) -> io::Result<Polled<T>> {
     Polled::new(&EventLoop::current().poller, io)
+}
+
+/// Tells the executor's poller whether a crowd of clients waits for admission.
+pub(crate) fn set_crowded(is_crowded: bool) {
+    EventLoop::with_current(|event_loop| event_loop.poller.is_crowded.set(is_crowded));
+}
+
+/// How long the oldest input of a client has waited to be read.
+pub(crate) fn unread_for() -> Duration {
+    EventLoop::with_current(|event_loop| event_loop.poller.deferred_for()).unwrap_or_default()
 }
 
 /// Yields to other tasks if the current task has already called this function `STEPS_PER_TURN` times in its current

@@ -33,7 +33,7 @@ use core::time::Duration;
 
 pub(crate) use device_reader::{DeviceReader, QueueFull};
 pub(crate) use device_times::DeviceTimes;
-pub(crate) use event_loop::{spawn as spawn_detached, yield_if_needed, yield_to_events};
+pub(crate) use event_loop::{set_crowded, spawn as spawn_detached, unread_for, yield_if_needed, yield_to_events};
 pub(crate) use executor::Executor;
 pub(crate) use listener::Listener;
 pub(crate) use notify::Notify;

@@ -16,6 +16,10 @@ pub(super) struct Readiness {
     /// True if the other side has closed the connection, or an error has occurred. From then on, reads never block.
     has_ended: Cell<bool>,
     task: RefCell<Option<Waker>>,
+    is_of_client: Cell<bool>,
+    /// The events that the poller has not announced yet.
+    deferred: Cell<EventFlags>,
+    has_departed: Cell<bool>,
 }
 
 impl Readiness {
@@ -64,6 +68,32 @@ impl Readiness {
     /// Clears the writable flag after a write has found the kernel's send buffer full.
     pub(super) fn note_full(&self) {
         self.is_writable.set(false);
+    }
+
+    /// Lets the events of other descriptors overtake those of this one.
+    pub(super) fn set_of_client(&self) {
+        self.is_of_client.set(true);
+    }
+
+    pub(super) fn is_of_client(&self) -> bool {
+        self.is_of_client.get()
+    }
+
+    /// Keeps `events` for [`Readiness::announce_deferred`]. Returns true if they are the first ones.
+    pub(super) fn defer(&self, events: EventFlags) -> bool {
+        self.deferred.replace(self.deferred.get() | events).is_empty()
+    }
+
+    /// Announces the kept events. `is_late` is true if they have waited for long.
+    pub(super) fn announce_deferred(&self, is_late: bool) {
+        let events = self.deferred.take();
+        self.has_departed.set(is_late && events.contains(EventFlags::RDHUP));
+        self.update(events);
+    }
+
+    /// True if the client has closed the connection while its input waited for long. It awaits no replies.
+    pub(super) fn has_departed(&self) -> bool {
+        self.has_departed.get()
     }
 
     /// Updates the readiness from an epoll event, and wakes the waiting task if it changed.

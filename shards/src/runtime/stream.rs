@@ -100,6 +100,16 @@ impl Stream {
         self.socket.readiness.listen(cx);
     }
 
+    /// Marks the connection as a client's. Links, timers and disks are then served before it.
+    pub(crate) fn set_of_client(&self) {
+        self.socket.readiness.set_of_client();
+    }
+
+    /// See [`Readiness::has_departed`](super::readiness::Readiness::has_departed).
+    pub(crate) fn has_departed(&self) -> bool {
+        self.socket.readiness.has_departed()
+    }
+
     /// Wakes the task that waits for this connection.
     pub(crate) fn wake(&self) {
         self.socket.readiness.wake();

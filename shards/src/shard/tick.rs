@@ -12,7 +12,7 @@ use rondo_driver::ShardPhase;
 use rondo_protocol::now::Instant;
 
 use crate::limits::{PART_INTERVAL, REPORT_INTERVAL};
-use crate::runtime::{Rest, sleep};
+use crate::runtime::{Rest, set_crowded, sleep, unread_for};
 use crate::shard::cache_limit::CacheLimit;
 use crate::shard::free_space::FreeSpace;
 use crate::shard::load::Load;
@@ -127,6 +127,8 @@ impl Reactor {
         self.peers.expire_send_delay();
         self.clients.release_replies();
         self.clients.set_congested(self.driver.is_congested());
+        self.driver.note_unread(unread_for(), now);
+        set_crowded(self.driver.accept_pause(now).is_some());
         self.counters.stalls += u64::from(self.ticks.schedule.is_late(now));
         self.enter_phase(self.ticks.watch.ordered());
         let look = self.ticks.space.last_look();

@@ -64,6 +64,8 @@ pub(crate) struct AdmissionControl {
     crowded_at: Option<Instant>,
     /// A moving average of the waits of the requests that have started from the queue.
     usual_wait: Duration,
+    /// How long the oldest input of a client has waited in its socket.
+    unread_for: Duration,
     /// The time with a low limit, less the time with a higher one.
     congestion: Duration,
     ticked_at: Instant,
@@ -201,10 +203,19 @@ impl AdmissionControl {
         if self.crowded_at? + CROWDED_FOR <= now {
             return None;
         }
-        if self.queue.is_empty() {
+        if self.queue.is_empty() && self.unread_for.is_zero() {
             return Some(Duration::ZERO);
         }
-        Some((4 * self.usual_wait).clamp(ACCEPT_PAUSE_MIN, ACCEPT_PAUSE_MAX))
+        Some((4 * (self.usual_wait + self.unread_for)).clamp(ACCEPT_PAUSE_MIN, ACCEPT_PAUSE_MAX))
+    }
+
+    /// Records the wait of the connections that are not read yet. They are a queue in front of this one.
+    pub(crate) fn note_unread(&mut self, wait: Duration, now: Instant) {
+        self.unread_for = wait;
+        if CROWD_WAIT_MIN <= wait {
+            self.crowded_at = Some(now);
+            self.counters.crowded_turns += 1;
+        }
     }
 
     pub(crate) fn is_congested(&self) -> bool {

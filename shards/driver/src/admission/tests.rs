@@ -306,3 +306,13 @@ fn a_crowd_of_pipelines_delays_new_connections_and_one_import_does_not() {
         assert_eq!(model.control.accept_pause(model.now().instant), is_crowd.then_some(Duration::ZERO));
     }
 }
+
+#[test]
+fn connections_that_wait_to_be_read_delay_new_ones_although_no_request_waits() {
+    let (mut control, now) = (AdmissionControl::default(), Instant(1));
+    let pauses = [CROWD_WAIT_MIN / 2, CROWD_WAIT_MIN, Duration::ZERO].map(|wait| {
+        control.note_unread(wait, now);
+        control.accept_pause(now)
+    });
+    assert_eq!(pauses, [None, Some(4 * CROWD_WAIT_MIN), Some(Duration::ZERO)]);
+}

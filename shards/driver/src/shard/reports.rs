@@ -98,6 +98,11 @@ impl Shard {
         self.admission.accept_pause(now)
     }
 
+    /// Records how long the oldest input of a client has waited to be read. Call it every few milliseconds.
+    pub fn note_unread(&mut self, wait: Duration, now: Instant) {
+        self.admission.note_unread(wait, now);
+    }
+
     /// Sets the troubles that the shard's clients have met, and returns the former ones.
     pub fn set_request_troubles(&mut self, troubles: Troubles) -> Troubles {
         core::mem::replace(&mut self.request_troubles, troubles)
