@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
 use flume::{Receiver, Sender};
-use rondo_driver::clients::ScriptCall;
+use rondo_driver::clients::{ScriptCall, ScriptQueue};
 use rondo_protocol::now::Instant;
 use rondo_protocol::trouble::{Trouble, Troubles};
 use rondo_script::Interpreter;
@@ -67,8 +67,12 @@ impl ScriptThread {
         if self.progress.is_stuck {
             return Err(RefusedScript { call, reply: Some(STUCK.to_vec()) });
         }
+        let CallCounts { sent, finished } = &*self.counts;
+        if finished.load(Ordering::Relaxed) + SCRIPTS_WAITING_MAX as u64 <= sent.load(Ordering::Relaxed) {
+            return Err(RefusedScript { call, reply: None });
+        }
         self.calls.try_send(call).map_err(|error| RefusedScript { call: error.into_inner(), reply: None })?;
-        self.counts.sent.fetch_add(1, Ordering::Relaxed);
+        sent.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
@@ -90,18 +94,35 @@ impl ScriptProgress {
 }
 
 fn run(calls: &Receiver<Box<ScriptCall>>, counts: &CallCounts, mesh: &Mesh) {
-    let mut interpreter = Interpreter::default();
-    for mut call in calls {
-        let work = || interpreter.perform(&call.task, &mut call.key, call.protocol);
-        let reply = catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
-            // Replace the interpreter, because its state is unknown after a panic, which is already logged. Clients
-            // then resend their script texts.
-            interpreter = Interpreter::default();
-            b"-ERR internal error: the Lua interpreter failed on this script\r\n".to_vec()
+    let (mut interpreter, mut queue) = (Interpreter::default(), ScriptQueue::default());
+    loop {
+        let mut first = None;
+        if queue.is_empty() {
+            let Ok(call) = calls.recv() else { return };
+            first = Some(call);
+        }
+        for call in first.into_iter().chain(calls.try_iter()) {
+            queue.push(&Arc::clone(&call.task), call);
+        }
+        queue.run_next(|mut call| {
+            let began = std::time::Instant::now();
+            let reply = perform(&mut interpreter, &mut call);
+            let took = began.elapsed();
+            counts.finished.fetch_add(1, Ordering::Relaxed);
+            mesh.run(call.home, WaitForRoom::Always, move |reactor| reactor.finish_script(*call, Some(reply)));
+            took
         });
-        counts.finished.fetch_add(1, Ordering::Relaxed);
-        mesh.run(call.home, WaitForRoom::Always, move |reactor| reactor.finish_script(*call, Some(reply)));
     }
+}
+
+fn perform(interpreter: &mut Interpreter, call: &mut ScriptCall) -> Vec<u8> {
+    let work = || interpreter.perform(&call.task, &mut call.key, call.protocol);
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| {
+        // Replace the interpreter, because its state is unknown after a panic, which is already logged. Clients
+        // then resend their script texts.
+        *interpreter = Interpreter::default();
+        b"-ERR internal error: the Lua interpreter failed on this script\r\n".to_vec()
+    })
 }
 
 #[cfg(test)]

@@ -72,7 +72,7 @@ pub use greeting::{ClientGreeting, greet};
 pub use label::{ClientLabel, ClientProtocol};
 use redis::RedisFront;
 pub(crate) use redis::database_keyspace;
-pub use redis::{Inquiry, RedisGreeting, RefusedLogin, ScriptCall};
+pub use redis::{Inquiry, RedisGreeting, RefusedLogin, ScriptCall, ScriptQueue};
 pub use requests::busy;
 pub use rondo_redis::limits::UNSUPPORTED_LISTED_MAX;
 pub use rondo_redis::{

@@ -55,6 +55,7 @@ mod quota;
 mod rename;
 mod replies;
 mod script_call;
+mod script_queue;
 mod scripts;
 mod tasks;
 #[cfg(test)]
@@ -82,6 +83,7 @@ use lanes::Lanes;
 pub use login::{RedisGreeting, RefusedLogin};
 use replies::ReplyQueue;
 pub use script_call::ScriptCall;
+pub use script_queue::ScriptQueue;
 use tasks::{FollowUp, Task};
 use transaction::TransactionEnding;
 
