@@ -15,6 +15,7 @@ use rondo_protocol::wire::reply::{DataReply, Refusal};
 use rondo_protocol::wire::request::DataRequest;
 
 use super::stats::answers::KeyspacePlace;
+use crate::admission::limits::COST_BYTES;
 
 const _: () = assert!(BATCH_ITEMS_MAX <= u16::MAX as usize + 1);
 
@@ -235,6 +236,17 @@ pub(super) fn found_bytes(reply: &DataReply) -> usize {
 pub(super) fn added_bytes(reply: &DataReply, moved: usize) -> usize {
     let written = if let DataReply::Edited { written_bytes, .. } = reply { *written_bytes as usize } else { 0 };
     found_bytes(reply) + written.saturating_sub(moved)
+}
+
+/// The bytes that a write to a key with siblings has logged and sent again, however small its own value was.
+#[inline]
+pub(super) fn sibling_bytes(reply: &DataReply) -> usize {
+    match reply {
+        DataReply::Stored { object, .. } if COST_BYTES <= object.bytes().len() && 1 < object.sibling_count() => {
+            object.bytes().len()
+        }
+        _ => 0,
+    }
 }
 
 pub(super) fn refused(refusal: Refusal) -> DataReply {

@@ -135,14 +135,19 @@ impl FairShare {
         self.is_congested && now < self.contended_until
     }
 
-    /// Records that `client` has started a request, and has `depth` in progress with it.
     #[inline]
-    pub(super) fn on_request(&mut self, client: Ticket, usage: &mut ShareUse, depth: usize, now: Instant) {
+    pub(super) fn on_active(&mut self, client: Ticket, now: Instant) {
         if let Some((other, at)) = self.latest.replace((client, now))
             && other != client
         {
             self.contended_until = at + NEIGHBOUR_ACTIVE_FOR;
         }
+    }
+
+    /// Records that `client` has started a request, and has `depth` in progress with it.
+    #[inline]
+    pub(super) fn on_request(&mut self, client: Ticket, usage: &mut ShareUse, depth: usize, now: Instant) {
+        self.on_active(client, now);
         let deep_from = match usage.standing {
             Standing::New => GETS_SHARE_MIN,
             Standing::Steady => GETS_SHARE_STEADY,

@@ -14,7 +14,9 @@ use rondo_protocol::wire::request::DataRequest;
 use rondo_protocol::wire::{BatchRequest, DecodeError, ErrorReply, KEYS_SINCE_VERSION, Opcode};
 
 use super::binary::{Command, Received, Reply};
-use super::calls::{Batch, Call, CallAnswers, Destination, Finished, RequestKind, added_bytes, found_bytes, refused};
+use super::calls::{
+    Batch, Call, CallAnswers, Destination, Finished, RequestKind, added_bytes, found_bytes, refused, sibling_bytes,
+};
 use super::codec::Codec;
 use super::connection::RestOfBatch;
 use super::limits::{
@@ -258,6 +260,7 @@ impl Connections {
             connection.in_flight -= 1;
             if call.asked != RequestKind::Get {
                 connection.writes -= 1;
+                connection.uncharged_bytes += sibling_bytes(&reply);
                 self.fair_share.on_write(&connection.share_use, timings, now);
             } else if is_over_quota {
                 connection.gets -= 1;

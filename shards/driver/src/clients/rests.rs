@@ -1,4 +1,4 @@
-//! Lets a connection rest after a large request while its shard is congested and has other clients.
+//! Lets a connection rest after a large request or a page of a feed, while its shard is congested and has other clients.
 //!
 //! Admission control cannot do that. Receiving a large request costs nearly half as much as serving it, even if it is
 //! then refused. And one large request at each coordinator is enough to delay every small one at their replicas. The

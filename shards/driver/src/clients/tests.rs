@@ -25,6 +25,8 @@ use super::codec::Codec;
 use super::connection::Connection;
 use super::limits::*;
 use super::*;
+use crate::admission::Claim;
+use crate::admission::limits::COST_BYTES;
 
 mod held_replies;
 mod lone_gets;
@@ -528,6 +530,24 @@ fn a_connection_rests_after_a_large_request_only_if_others_share_a_congested_sha
             assert!(shard.clients.take_repeated(shard.now).is_empty());
             assert_eq!((shard.clients.next(large), shard.turn(large, &[])), (Next::Turn, 1));
         }
+    }
+}
+
+#[test]
+fn a_small_put_to_a_pile_of_siblings_is_charged_for_the_pile() {
+    for (siblings, cost) in [(1, 1), (3, 3 * 10 + 1)] {
+        let (mut shard, value) = (Harness::new(0), vec![7; 10 * COST_BYTES]);
+        let pile = (1..=siblings).fold(None, |pile, time| {
+            let (dot, kind) = (Dot { hlc: Hlc(time), actor: ActorId::from_u64(1) }, SiblingKind::Value(&value));
+            let (policy, seen) = (ConflictPolicy::Siblings, VersionVector::default());
+            Some(EncodedObject::put(pile.as_ref(), policy, dot, &seen, kind, &mut BytesMut::new()).unwrap().object)
+        });
+        shard.found = pile.unwrap();
+        let client = shard.connect();
+        shard.turn(client, &frame(1, &put(1)));
+        shard.answers_late = true;
+        shard.turn(client, &frame(2, &put(1)));
+        assert_eq!(Claim::of(shard.begun[0]).cost, cost);
     }
 }
 

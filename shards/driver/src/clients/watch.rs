@@ -5,9 +5,12 @@
 //! latency metrics and from the request memory limit; the protocol core bounds its memory instead. It only counts
 //! towards its connection's requests in flight.
 
+use core::time::Duration;
+
 use rondo_protocol::now::Instant;
 use rondo_protocol::ring::VNodeBits;
 use rondo_protocol::ticket::{Origin, Ticket};
+use rondo_protocol::watch::feed::FeedStatus;
 use rondo_protocol::watch::{ChangesFilter, ChangesOutcome, ChangesQuery, ChangesRequest};
 use rondo_protocol::wire::reply::Refusal;
 use rondo_protocol::wire::{ErrorCode, ErrorReply, Opcode, ShardAliases, WATCH_SINCE_VERSION};
@@ -73,6 +76,13 @@ impl Connections {
         let (client, request_id) = (Ticket::from_u64(origin.0), origin.1 as u32);
         let Some(connection) = self.all.get_mut(client) else { return };
         connection.in_flight -= 1;
+        // The client asks for the next page at once, and a page costs as much as a large request.
+        if let ChangesOutcome::Reply(reply) = outcome
+            && reply.feed.is_some_and(|feed| feed.status == FeedStatus::Partial)
+        {
+            self.fair_share.on_active(client, now);
+            self.rest_after(client, Duration::ZERO, now);
+        }
         match outcome {
             ChangesOutcome::Reply(reply) => self.send(client, now, |out| reply.encode(request_id, out)),
             ChangesOutcome::Refused(refusal) => self.reply(client, request_id, &Reply::Data(&refused(*refusal)), now),

@@ -1,6 +1,7 @@
 //! The requests of watches on a connection.
 
-use rondo_protocol::watch::{ChangesFilter, ChangesOutcome, ChangesQuery};
+use rondo_protocol::watch::feed::{FeedProgress, FeedStatus};
+use rondo_protocol::watch::{ChangesFilter, ChangesOutcome, ChangesQuery, ChangesReply};
 
 use super::*;
 
@@ -29,6 +30,25 @@ fn waiting_requests_hold_no_request_memory_and_delay_no_get() {
         .for_each(|origin| harness.clients.answer_changes(*origin, &ChangesOutcome::TooManyWatches, harness.now));
     assert!(harness.answered_ids(client).into_iter().eq(1..=100));
     harness.assert_idle();
+}
+
+#[test]
+fn a_feed_with_further_pages_rests_while_others_share_a_congested_shard() {
+    for (status, next) in [(FeedStatus::Partial, Next::Room), (FeedStatus::Complete, Next::Read)] {
+        let mut harness = Harness::new(1);
+        let (client, other, now) = (harness.connect(), harness.connect(), Now { instant: harness.now, wall: Hlc(0) });
+        harness.clients.set_congested(true);
+        harness.turn(other, &frame(1, &get()));
+        harness.clients.receive(client, &changes_frame(2), harness.now);
+        let Some(ClientWork::Changes(request)) = harness.clients.next_request(client, now, &mut Elsewhere) else {
+            panic!("the request has not begun")
+        };
+        assert_eq!(harness.process(client), 0);
+        let feed = Some(FeedProgress { status, watermark: Hlc(0) });
+        let reply = ChangesReply { epoch: 1, is_moving: false, position: Bytes::new(), notifications: vec![], feed };
+        harness.clients.answer_changes(request.origin, &ChangesOutcome::Reply(Box::new(reply)), harness.now);
+        assert_eq!(harness.clients.next(client), next);
+    }
 }
 
 #[test]
