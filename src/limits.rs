@@ -29,6 +29,9 @@ pub(crate) const HTTP_BACKLOG: i32 = 1024;
 pub(crate) const HTTP_ACCEPT_RETRY_AFTER: Duration = Duration::from_millis(50);
 /// The connections that an HTTP port accepts before it lets its requests run.
 pub(crate) const HTTP_ACCEPTS_AT_ONCE: usize = 8;
+/// The connections of departed clients that an HTTP port closes for each one that it serves. Together they cost about as
+/// much as one request.
+pub(crate) const HTTP_DEPARTED_AT_ONCE: usize = 16;
 /// A full HTTP port evicts this part of its connections at once, because it must look at all of them to choose.
 pub(crate) const HTTP_EVICTED_PART: usize = 32;
 /// The most recently used idle connections are not evicted, up to this part of a port's limit. Their clients are

@@ -21,6 +21,7 @@ use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use rondo_protocol::access::is_same_machine;
 use rondo_shards::ServerCertificate;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Notify, oneshot, watch};
@@ -33,8 +34,8 @@ use super::open_connections::OpenConnections;
 use super::traffic::{Metered, Traffic};
 use super::{Arrival, ListenerLimits, NewWork, Turns};
 use crate::limits::{
-    HTTP_ACCEPT_RETRY_AFTER, HTTP_ACCEPTS_AT_ONCE, HTTP_ANSWER_TAKEN_WITHIN, HTTP_STOP_GRACE, HTTP_STOP_PROGRESS_BYTES,
-    HTTP2_CANCELLED_MAX, HTTP2_SEND_BYTES,
+    HTTP_ACCEPT_RETRY_AFTER, HTTP_ACCEPTS_AT_ONCE, HTTP_ANSWER_TAKEN_WITHIN, HTTP_DEPARTED_AT_ONCE, HTTP_STOP_GRACE,
+    HTTP_STOP_PROGRESS_BYTES, HTTP2_CANCELLED_MAX, HTTP2_SEND_BYTES,
 };
 
 /// The first byte of a TLS connection: the record type `handshake`. No HTTP request begins with it.
@@ -144,7 +145,7 @@ async fn accept_all(listeners: &[Listener], port: &Arc<Port>, connections: &mut 
                 sleep(HTTP_ACCEPT_RETRY_AFTER).await;
             } else {
                 port.turns.wait(NewWork::Connection).await;
-                match accept(listeners).await {
+                match accept_present(listeners, port.limits).await {
                     Ok(stream) => connections.admit(stream.address(), |activity, is_evicted| {
                         serve_one(stream, Arc::clone(port), activity, is_evicted)
                     }),
@@ -159,6 +160,18 @@ async fn accept_all(listeners: &[Listener], port: &Arc<Port>, connections: &mut 
         }
         yield_now().await;
     }
+}
+
+/// Like [`accept`], but passes over some clients that have left. After an overload they fill the kernel's queue, and
+/// serving them one by one would keep the others waiting until those leave too.
+async fn accept_present(listeners: &[Listener], limits: ListenerLimits) -> io::Result<Accepted> {
+    for _ in 0..HTTP_DEPARTED_AT_ONCE {
+        let accepted = accept(listeners).await?;
+        if !limits.skips_departed || !accepted.has_departed() {
+            return Ok(accepted);
+        }
+    }
+    accept(listeners).await
 }
 
 /// Accepts the next connection of any listener.
@@ -182,6 +195,11 @@ async fn accept(listeners: &[Listener]) -> io::Result<Accepted> {
 }
 
 impl Accepted {
+    fn has_departed(&self) -> bool {
+        let Accepted::Tcp(stream, _) = self else { return false };
+        poll(&mut [PollFd::new(stream, PollFlags::RDHUP)], Some(&Timespec::default())) == Ok(1)
+    }
+
     /// Returns the source IP address that is used for per-address connection limits. The Unix admin socket gets a dummy
     /// address that no TCP client can have. A flood from localhost therefore cannot lock out the operator.
     fn address(&self) -> IpAddr {
