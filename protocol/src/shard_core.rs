@@ -289,8 +289,8 @@ impl ShardCore {
         };
         let watches = self.state.watches.next_deadline(self.state.is_stopping);
         let feeds = self.state.feeds.next_deadline(self.state.is_stopping);
-        let trims = self.state.trims.next_at();
-        self.next_wake().into_iter().chain(repair).chain(trims).chain(watches).chain(feeds).min()
+        let (trims, standby) = (self.state.trims.next_at(), self.state.standby.next_deadline());
+        self.next_wake().into_iter().chain(repair).chain(trims).chain(watches).chain(feeds).chain(standby).min()
     }
 
     /// Returns the earliest time at which a request must be woken, for example to hedge. Unlike the other deadlines in

@@ -70,7 +70,8 @@ impl Context<'_> {
         self.state.repair.hints.take(group, grown, lsn);
     }
 
-    /// Charges a scan for a standby like a page of a fill. Returns the time until which its pull must pause.
+    /// Charges a scan for a standby, or a batch of its first copy, like a page of a fill. Returns the time until which that
+    /// work must pause.
     pub(crate) fn spend_on_standby(&mut self, bytes: u64) -> Option<Instant> {
         let (rate_limiter, now) = (&mut self.state.repair.rate_limiter, self.now.instant);
         rate_limiter.spend(RepairTraffic::Records, bytes, now);

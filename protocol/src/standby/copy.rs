@@ -71,7 +71,8 @@ fn report_ended_tasks(cx: &mut Context<'_>) {
 /// Starts the next batch of the oldest task. Returns false if there is none, or no capacity for it.
 fn start_next(operations: &mut InFlight, cx: &mut Context<'_>) -> bool {
     let standby = &mut cx.state.standby;
-    if COPIES_MAX <= standby.copies || COPY_BYTES_MAX <= standby.copy_bytes {
+    standby.rests_until.take_if(|until| *until <= cx.now.instant);
+    if COPIES_MAX <= standby.copies || COPY_BYTES_MAX <= standby.copy_bytes || standby.rests_until.is_some() {
         return false;
     }
     let is_due = |(_, task): &(&u64, &mut RunningTask)| task.refusal.is_none() && !task.queued.is_empty();
@@ -147,6 +148,10 @@ fn send(copy: BatchCopy, is_first: bool, operations: &mut InFlight, cx: &mut Con
     );
     cx.state.standby.copies += 1;
     cx.state.standby.copy_bytes += copy.bytes();
+    // Later passes must keep up with the primary's writes, so they count as requests.
+    if is_first {
+        cx.state.standby.rests_until = cx.spend_on_standby(copy.bytes() as u64);
+    }
     let (objects, group, deadline) = (copy.objects.clone(), copy.plan.group, copy.plan.deadline);
     let ticket = operations.insert(Operation::StandbyCopy(copy), Some(deadline));
     let Some(Operation::StandbyCopy(copy)) = operations.get_mut(ticket) else { return };

@@ -23,6 +23,8 @@ pub(crate) struct StandbyState {
     /// The number and the bytes of the batches that this shard is sending.
     pub(super) copies: usize,
     pub(super) copy_bytes: usize,
+    /// The end of the pause that the limits of background work demand of the first copy.
+    pub(super) rests_until: Option<Instant>,
     /// This shard's answers to its own batches. They are delivered at the end of the current event.
     pub(super) own_answers: Vec<(Ticket, Result<(), Refusal>)>,
     /// The received batches in each of their stages, oldest first. Some may have ended.
@@ -76,6 +78,11 @@ impl StandbyState {
     #[inline]
     pub(super) fn has_work(&self) -> bool {
         self.copies + self.merges + self.tasks.len() + self.gathered.len() + self.to_merge.len() != 0
+    }
+
+    #[inline]
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        if self.tasks.is_empty() { None } else { self.rests_until }
     }
 
     pub(crate) fn report_merged(&mut self, ticket: Ticket, outcome: Result<(), Refusal>) {

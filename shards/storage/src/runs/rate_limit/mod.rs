@@ -10,7 +10,7 @@
 //! |---|---|---|
 //! | checkpoint, merge | by its thread's CPU clock, where it exceeds its own rate | on its thread |
 //! | backup, scrub | by its thread's CPU clock | on its thread |
-//! | repair: fills, hints, catching up, sweeps, pages for a standby | by the clocks of store and flush thread, and by the shard's turns | in the shard, before its next step, at the source and at the receiver |
+//! | repair: fills, hints, catching up, sweeps, a standby's first copy | by the clocks of store and flush thread, and by the shard's turns | in the shard, before its next step, at the source and at the receiver |
 //! | catalogue, search for large keys | by the store thread's clock | before its next step |
 //!
 //! The store thread never pauses, because gets and listings wait for it. The operator's ceilings apply on top.
