@@ -237,7 +237,7 @@ fn batches_are_written_while_the_manifest_of_a_checkpoint_is_pending() {
         for output in core::mem::take(&mut out) {
             match output {
                 Output::Store(StoreRequest::Checkpoint(table)) => {
-                    assert!(table.is_awaited(), "a job waits for it, so it has no rate limit");
+                    assert!(!table.is_awaited(), "only a job waits for it, which is background work");
                     shard.store_answered(NOW, StoreAnswer::Applied(table), &mut out);
                 }
                 Output::Store(StoreRequest::Get(reads)) => {

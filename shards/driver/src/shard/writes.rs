@@ -147,7 +147,7 @@ impl Shard {
     }
 
     fn is_checkpoint_urgent(&self, now: Now) -> bool {
-        let is_awaited = self.jobs.want_checkpoint() || self.phase != ShardPhase::Serving;
+        let is_awaited = self.phase != ShardPhase::Serving;
         let is_short_of_space = self.store.is_overloaded() || self.disk.is_full();
         is_awaited || is_short_of_space || self.checkpoint.is_outpaced(now.instant, &self.store)
     }
