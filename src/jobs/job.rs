@@ -191,3 +191,19 @@ impl JobKind {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_job_says_that_it_is_held_back_while_one_of_its_shards_is() {
+        let job = Job::new(1, JobKind::Scrub);
+        let shards = job.follow(2);
+        assert_eq!(job.report().message, "");
+        shards[1].is_held_back.store(true, Ordering::Relaxed);
+        assert_eq!(job.report().message, HELD_BACK);
+        job.end(Ended { state: JobState::Done, message: String::new(), result: None });
+        assert_eq!(job.report().message, "");
+    }
+}
