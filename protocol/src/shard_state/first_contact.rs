@@ -49,6 +49,9 @@ impl FirstContact {
     /// Begins or prolongs the wait, because `peer` is in the later `epoch`.
     #[cold]
     pub(crate) fn on_later_epoch(&mut self, peer: PeerShard, epoch: u64) {
+        if is_planted(Planted::FirstContactSkipped) {
+            return;
+        }
         self.is_awaited = true;
         self.ahead = self.ahead.max(Some((epoch, peer)));
     }
