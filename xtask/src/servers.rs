@@ -151,6 +151,8 @@ pub struct ClusterOptions {
     pub settings: String,
     /// Runs each node in a control group of its own, which needs root.
     pub memory_mib: Option<u64>,
+    /// The CPU quota of each node, in percent of a core. It needs `memory_mib`.
+    pub cpu_percent: Option<u64>,
     pub peer_route: Option<PeerRoute>,
     pub client_route: Option<PeerRoute>,
     /// Gives each node a Redis port of its own, whatever the settings say.
@@ -211,10 +213,12 @@ impl Cluster {
         // Assign cores explicitly; by default every node would use the first ones.
         let core = index % thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let log = self.log_of(index).open()?;
-        let group = self.options.memory_mib.map(ControlGroup::with_memory).transpose()?;
-        let mut command =
-            group.as_ref().map_or_else(|| Command::new(&self.program), |group| group.command(&self.program));
-        self.groups.extend(group);
+        let mut groups = Vec::from_iter(self.options.memory_mib.map(ControlGroup::with_memory).transpose()?);
+        if let (Some(memory), Some(percent)) = (groups.first(), self.options.cpu_percent) {
+            groups.extend(memory.add_cpu_limit(percent)?);
+        }
+        let mut command = ControlGroup::command_in(&groups, &self.program);
+        self.groups.extend(groups);
         let advertised = self.options.peer_route.as_ref().map(|route| route(peer)).transpose();
         let advertised = advertised.map_err(|error| format!("no route to {peer}: {error}"))?;
         let for_clients = self.options.client_route.as_ref().map(|route| route(client)).transpose();

@@ -43,6 +43,7 @@ pub struct SiteOptions<'a> {
     pub nodes: usize,
     pub settings: &'a str,
     pub memory_mib: Option<u64>,
+    pub cpu_percent: Option<u64>,
     /// The link through which the nodes reach each other.
     pub link: Option<Arc<SlowLink>>,
     pub keys: u64,
@@ -60,6 +61,7 @@ impl SiteOptions<'_> {
             nodes: 3,
             settings: "",
             memory_mib: None,
+            cpu_percent: None,
             link: None,
             keys,
             value_bytes: VALUE_BYTES,
@@ -93,11 +95,12 @@ pub struct Site<'a> {
 impl<'a> Site<'a> {
     /// Starts the nodes, and waits until they are in sync.
     pub fn start(harness: &'a Harness, limit: Duration, options: SiteOptions<'_>) -> Result<Site<'a>, String> {
-        let SiteOptions { program, nodes, settings, memory_mib, link, keys, value_bytes, is_json, has_redis_ports } =
-            options;
+        let SiteOptions { program, nodes, settings, link, keys, value_bytes, is_json, .. } = options;
+        let SiteOptions { memory_mib, cpu_percent, has_redis_ports, .. } = options;
         let settings = format!("redis-listen = \"\"\n{settings}");
         let peer_route = link.map(|link| Box::new(move |peer| link.lead_to(peer)) as PeerRoute);
-        let options = ClusterOptions { settings, memory_mib, peer_route, client_route: None, has_redis_ports };
+        let options =
+            ClusterOptions { settings, memory_mib, cpu_percent, peer_route, client_route: None, has_redis_ports };
         let cluster = Cluster::start(program.unwrap_or(&harness.programs.rondo), nodes, options)?;
         let site = Site {
             cluster,
@@ -114,6 +117,11 @@ impl<'a> Site<'a> {
         };
         ended(site.until_in_sync(site.short_limit())?).map_err(|error| site.explain(format!("founding: {error}")))?;
         Ok(site)
+    }
+
+    /// Starts another cluster of one node, without limits.
+    pub fn start_other(&self) -> Result<Site<'a>, String> {
+        Site::start(self.harness, self.limit, SiteOptions { nodes: 1, ..SiteOptions::of(self.keys) })
     }
 
     pub fn kill(&mut self, node: usize) {

@@ -1,5 +1,6 @@
 //! A cgroup (v1 or v2) that limits the memory or the CPU of its processes.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -83,10 +84,23 @@ impl ControlGroup {
         self.set("cgroup.procs", pid)
     }
 
-    /// A command that joins the cgroup before it executes `program`.
-    pub fn command(&self, program: &Path) -> Command {
-        let mut command = Command::new("sh");
-        command.args(["-c", r#"echo $$ > "$0" && exec "$@""#]).arg(self.path.join("cgroup.procs")).arg(program);
+    /// Limits the CPU of the processes of [`ControlGroup::with_memory`]. Version 1 needs a second cgroup for that.
+    pub fn add_cpu_limit(&self, percent: u64) -> Result<Option<ControlGroup>, String> {
+        let second = self.is_v1.then(|| ControlGroup::create("cpu")).transpose()?;
+        second.as_ref().unwrap_or(self).limit_cpu(percent)?;
+        Ok(second)
+    }
+
+    /// A command that joins `groups` before it executes `program`.
+    pub fn command_in(groups: &[ControlGroup], program: &Path) -> Command {
+        let mut words = Vec::<OsString>::new();
+        for group in groups {
+            words.extend(["sh", "-c", r#"echo $$ > "$0" && exec "$@""#].map(OsString::from));
+            words.push(group.path.join("cgroup.procs").into());
+        }
+        words.push(program.into());
+        let mut command = Command::new(&words[0]);
+        command.args(&words[1..]);
         command
     }
 

@@ -36,7 +36,7 @@ impl Kvrocks {
         let settings =
             format!("bind {host}\nport {port}\ndir \"{data}\"\nrocksdb.block_cache_size {cache}\n{settings}");
         fs::write(&file, settings).map_err(failed)?;
-        let (log, mut command) = (Log(log), group.command(program));
+        let (log, mut command) = (Log(log), ControlGroup::command_in(std::slice::from_ref(&group), program));
         log.capture(command.arg("-c").arg(file))?;
         let server = Kvrocks { process: spawn(&mut command, address)?, log, _group: group, directory };
         let is_ready = wait_for(READY_WITHIN, || answer(address, "PING").is_ok_and(|answer| &answer == b"+PONG"))?;

@@ -20,6 +20,7 @@ use crate::bench::harness::load_generator::{Background, number};
 use crate::bench::harness::table::grouped;
 use crate::bench::harness::waiting::{pause, wait_for};
 use crate::bench::report::Report;
+use crate::bench::standby::as_of_seconds;
 
 /// The key prefixes of the main load and of the client that loads new keys.
 pub(super) const PREFIXES: [&str; 2] = ["key-", "new-"];
@@ -107,12 +108,20 @@ impl Run<'_> {
         let longest_turn_millis = self.site.longest_turn_millis();
         let surroundings = Surroundings { floor_p99_millis, host_gaps, longest_turn_millis };
         let band = Band::of(phase, &result, (phase != Phase::Steady).then_some((event_at, event_took)));
+        if phase == Phase::Wipe {
+            self.loaded_refill = Some(event_took);
+        }
+        self.remove_leftovers()?;
+        Ok(Attempt { result, remark, band, surroundings })
+    }
+
+    pub(super) fn remove_leftovers(&self) -> Result<(), String> {
         for leftover in [BACKUP, LOST_DISK].map(|name| self.site.cluster.directory.path().join(name)) {
             if leftover.exists() {
                 fs::remove_dir_all(&leftover).map_err(|error| format!("{}: {error}", leftover.display()))?;
             }
         }
-        Ok(Attempt { result, remark, band, surroundings })
+        Ok(())
     }
 
     fn fixed_load(&self, rate: u64, longest: Duration) -> Command {
@@ -202,6 +211,17 @@ impl Run<'_> {
         let has_ended = wait_for(LEAVER_ENDS_WITHIN, has_ended)?;
         self.site.cluster.remove_from(NODES);
         Ok(if has_ended { remark } else { format!("{remark}; **the node did not end, and was killed**") })
+    }
+
+    /// The standby is one node, which is killed after its copy.
+    pub(super) fn standby(&mut self) -> Result<String, String> {
+        let standby = self.site.start_other()?;
+        standby.order(&["standby", "follow", &self.site.addresses().join(",")])?;
+        let is_copied = || Ok(as_of_seconds(standby.cluster.admin()).is_some());
+        Ok(match standby.until(self.site.limit, is_copied)? {
+            Some(time) => format!("copied in {:.0} s", time.as_secs_f64()),
+            None => format!("**not copied after {} s**", self.site.limit.as_secs()),
+        })
     }
 
     /// Changes the ring, and waits until the keys have moved.

@@ -8,8 +8,9 @@
 //! ```
 //!
 //! A phase that fails is named in the report, and the run goes on. `events` has the phases at the fixed rate,
-//! `full_rate` those at the highest rate, and `row` judges the former.
+//! `full_rate` and `background` the others, and `row` judges the former.
 
+mod background;
 mod events;
 mod full_rate;
 mod phase;
@@ -60,7 +61,10 @@ pub struct SloOptions {
     /// The rate in percent of the highest one, which is measured first.
     #[arg(long, value_name = "PERCENT", default_value_t = 25, value_parser = value_parser!(u8).range(1..=100), conflicts_with = "rate", requires = "only")]
     rate_percent: u8,
-    /// Duration of the steady phase.
+    /// Give each node a CPU quota, in percent of a core [default: the nodes and the clients share the cores]
+    #[arg(long, value_name = "PERCENT", value_parser = value_parser!(u64).range(1..=100), requires = "only")]
+    quota_percent: Option<u64>,
+    /// Duration of the steady phase. `writes` takes twice as long.
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = value_parser!(u64).range(1..1 << 20), requires = "only")]
     steady_seconds: u64,
     /// The shortest duration of the other phases. Each waits up to twice as long for its event to end; `backup`,
@@ -85,6 +89,8 @@ struct Run<'a> {
     began_in_sync: bool,
     /// The latencies of the steady phase, which the others are compared with.
     steady: Option<Tails>,
+    /// The time of the refill at the fixed rate.
+    loaded_refill: Option<Duration>,
     bands: Vec<Band>,
 }
 
@@ -141,7 +147,8 @@ impl<'a> Run<'a> {
     ) -> Result<Run<'a>, String> {
         let time = |seconds: u64| Duration::from_secs(if harness.is_quick { seconds.div_ceil(10) } else { seconds });
         let floor = Floor::start()?;
-        let nodes = SiteOptions { nodes: NODES, memory_mib: Some(resources.memory_mib), ..SiteOptions::of(keys) };
+        let (memory_mib, cpu_percent) = (Some(resources.memory_mib), options.quota_percent);
+        let nodes = SiteOptions { nodes: NODES, memory_mib, cpu_percent, ..SiteOptions::of(keys) };
         let site = Site::start(harness, resources.wait_limit, nodes)?;
         Ok(Run {
             generator: site.generator(keys),
@@ -154,6 +161,7 @@ impl<'a> Run<'a> {
             phase_time: time(options.phase_seconds),
             began_in_sync: true,
             steady: None,
+            loaded_refill: None,
             bands: Vec::new(),
         })
     }
@@ -189,8 +197,11 @@ impl<'a> Run<'a> {
             Phase::Overload => self.overload(report),
             Phase::Ingest => self.measure_beside(phase, report, Run::ingest),
             Phase::Wipe => self.measure_beside(phase, report, Run::wipe),
+            Phase::Idle => self.idle(report),
             Phase::Join => self.measure_beside(phase, report, Run::join),
             Phase::Leave => self.measure_beside(phase, report, Run::leave),
+            Phase::Standby => self.measure_beside(phase, report, Run::standby),
+            Phase::Writes => self.writes(report),
             Phase::Verify => self.verify(report),
         }
     }

@@ -28,10 +28,16 @@ pub enum Phase {
     Ingest,
     /// A node is wiped and refilled.
     Wipe,
+    /// A backup, a scrub and a refill run without requests.
+    Idle,
     /// A fourth node joins.
     Join,
     /// The fourth node leaves.
     Leave,
+    /// A standby makes its first copy.
+    Standby,
+    /// Only puts come, at the highest rate.
+    Writes,
     /// Every key is read and checked.
     Verify,
 }
@@ -44,7 +50,7 @@ impl Phase {
 
     /// False if the phase changes the members or the amount of data.
     pub fn is_repeatable(self) -> bool {
-        !matches!(self, Phase::Load | Phase::Ingest | Phase::Join | Phase::Leave)
+        !matches!(self, Phase::Load | Phase::Ingest | Phase::Join | Phase::Leave | Phase::Standby)
     }
 
     /// The sentence of `--help`, as the title of a row.

@@ -10,9 +10,10 @@ use crate::bench::harness::table::{Column, grouped, line, table};
 
 const STEADY_P99_MILLIS_MAX: f64 = 10.0;
 const GET_MILLIS_MAX: f64 = 200.0;
-/// The highest P99 beside a fault or background work, and beside a second client, as multiples of the steady P99.
-const TIMES_STEADY_MAX: f64 = 2.0;
-const TIMES_STEADY_BESIDE_CLIENT_MAX: f64 = 3.0;
+/// The highest P99 as a multiple of the steady one: during background work, with a node down, and during a flood.
+const TIMES_STEADY_MAX: f64 = 1.5;
+const TIMES_STEADY_NODE_DOWN_MAX: f64 = 2.0;
+const TIMES_STEADY_FLOOD_MAX: f64 = 3.0;
 /// The seconds with little steal time stand for a phase if there are this many, and they are this share of all.
 const LOW_STEAL_SECONDS_MIN: f64 = 5.0;
 const LOW_STEAL_SHARE_MIN: f64 = 1.0 / 3.0;
@@ -122,7 +123,11 @@ impl PhaseRow {
     /// while too many calls were in progress. A figure that is unknown misses its goal.
     fn missed_goals(&self, phase: Phase, sent_puts: f64, unsent: f64) -> Vec<String> {
         let is_beside_client = matches!(phase, Phase::Flood | Phase::Ingest);
-        let times_max = if is_beside_client { TIMES_STEADY_BESIDE_CLIENT_MAX } else { TIMES_STEADY_MAX };
+        let times_max = match phase {
+            Phase::Hang | Phase::Restart | Phase::Kill | Phase::Wipe => TIMES_STEADY_NODE_DOWN_MAX,
+            Phase::Flood => TIMES_STEADY_FLOOD_MAX,
+            _ => TIMES_STEADY_MAX,
+        };
         let p99s = self.p99_millis.judged(self.is_judged_by_low_steal);
         let is_quick = |kind: usize| match phase {
             Phase::Steady => p99s[kind] < STEADY_P99_MILLIS_MAX,

@@ -15,6 +15,7 @@ use super::harness::table::{Goal, Row};
 use super::harness::{Harness, say};
 use super::report::Report;
 use sites::Sites;
+pub use sites::as_of_seconds;
 
 const ROUND_TRIP: Duration = Duration::from_millis(80);
 const KEYS_A_SECOND: u64 = 60_000;

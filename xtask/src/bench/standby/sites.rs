@@ -1,5 +1,6 @@
 //! Two clusters with a slow link between them, and the steps that the benchmarks of a standby share.
 
+use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::Arc;
 use std::thread;
@@ -117,8 +118,7 @@ impl Sites<'_> {
     }
 
     pub(super) fn as_of_seconds(&self) -> Option<f64> {
-        let site: Value = serde_json::from_str(&http_get(self.standby.admin(), "/admin/standby").ok()?).ok()?;
-        Some(site["links"][0]["as_of_unix_ms"].as_f64()? / 1000.0)
+        as_of_seconds(self.standby.admin())
     }
 
     pub(super) fn await_copy(&self) -> Result<(), String> {
@@ -130,6 +130,12 @@ impl Sites<'_> {
         self.primary.wait_until_in_sync()?;
         settle(&[self.primary.pids(), self.standby.pids()].concat(), QUIET_FOR, WAIT_MAX).map(drop)
     }
+}
+
+/// The time up to which the standby at `admin` has all writes; `None` during its first copy.
+pub fn as_of_seconds(admin: SocketAddr) -> Option<f64> {
+    let site: Value = serde_json::from_str(&http_get(admin, "/admin/standby").ok()?).ok()?;
+    Some(site["links"][0]["as_of_unix_ms"].as_f64()? / 1000.0)
 }
 
 pub(super) fn unix_seconds() -> f64 {

@@ -32,7 +32,7 @@ impl ReplicaSet {
             let (address, data) = (free_address()?, set.directory.path().join(index.to_string()));
             fs::create_dir(&data).map_err(|error| format!("{}: {error}", data.display()))?;
             set.groups.push(ControlGroup::with_memory(memory_mib)?);
-            let mut command = set.groups[index].command(mongod);
+            let mut command = ControlGroup::command_in(&set.groups[index..], mongod);
             command.args(["--replSet=bench", "--nounixsocket", "--dbpath"]).arg(data).stdout(Stdio::null());
             command.args([format!("--bind_ip={}", address.ip()), format!("--port={}", address.port())]);
             command.args([format!("--wiredTigerCacheSizeGB={cache_gib}"), format!("--oplogSize={OPLOG_MIB}")]);
