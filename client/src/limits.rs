@@ -59,6 +59,9 @@ pub(crate) const SLOW_KEYS_MIN: u32 = 8;
 pub(crate) const SLOW_AVOIDED_FIRST: Duration = Duration::from_secs(1);
 /// Longest time for which a slow node is avoided. Each return costs it a window of slow requests.
 pub(crate) const SLOW_AVOIDED_MAX: Duration = Duration::from_secs(16);
+/// The time between two questions to a node that is being refilled, and how long it is avoided after each answer.
+pub(crate) const REFILL_ASKED_EVERY: Duration = Duration::from_secs(1);
+pub(crate) const REFILL_AVOIDED_FOR: Duration = Duration::from_secs(3);
 /// How long latencies are recorded after a slow request, and kept without a new one. It outlasts an avoidance.
 pub(crate) const SLOW_MEMORY: Duration = Duration::from_secs(30);
 /// Longest hedge delay of a batch of gets or a listing. Below it, a batch waits one hedge delay for each item.

@@ -1,6 +1,7 @@
 //! The state that all clones of a client share: connection pool, topology, retry budget and gate.
 
 mod following;
+mod refills;
 mod slots;
 
 use core::time::Duration;
@@ -264,6 +265,7 @@ impl Pool {
                 pool.sites.iter().for_each(|sites| sites.want_probes());
             })?;
             health.on_opened(Instant::now());
+            pool.follow_refill(&connection, &routing);
             pool.learn(routing);
             Ok(connection)
         })

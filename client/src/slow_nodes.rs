@@ -49,6 +49,8 @@ struct NodeSpeed {
     is_avoided: bool,
     avoided_for: Duration,
     avoided_until: Instant,
+    /// The node is avoided until then, whatever its latency.
+    spared_until: Instant,
 }
 
 #[derive(Debug)]
@@ -79,6 +81,17 @@ impl SlowNodes {
         } else if state.record(address, u64::from(is_slow) << (token.0 % 64), latency, now) {
             self.may_avoid.store(state.nodes.values().any(|node| node.avoids(now)), Ordering::Relaxed);
         }
+    }
+
+    /// Avoids a node until `until`, whatever its latency. Returns true if an earlier call still applies.
+    pub(crate) fn avoid_until(&self, address: &Arc<str>, until: Instant, now: Instant) -> bool {
+        let mut state = lock(&self.state);
+        state.slow_at = Some(now);
+        self.is_recording.store(true, Ordering::Relaxed);
+        self.may_avoid.store(true, Ordering::Relaxed);
+        let node = state.nodes.entry(Arc::clone(address)).or_insert_with(|| NodeSpeed::new(now));
+        node.window = LatencyWindow::new(until);
+        now < core::mem::replace(&mut node.spared_until, until)
     }
 
     /// Moves the avoided nodes to the end of `targets`. Returns how many of the first `equals` are not among them.
@@ -136,7 +149,14 @@ impl Speeds {
 impl NodeSpeed {
     fn new(now: Instant) -> NodeSpeed {
         let window = LatencyWindow::new(now);
-        NodeSpeed { window, latency: None, is_avoided: false, avoided_for: Duration::ZERO, avoided_until: now }
+        NodeSpeed {
+            window,
+            latency: None,
+            is_avoided: false,
+            avoided_for: Duration::ZERO,
+            avoided_until: now,
+            spared_until: now,
+        }
     }
 
     fn avoid(&mut self, now: Instant) {
@@ -148,7 +168,7 @@ impl NodeSpeed {
     }
 
     fn avoids(&self, now: Instant) -> bool {
-        self.is_avoided && now < self.avoided_until
+        self.is_avoided && now < self.avoided_until || now < self.spared_until
     }
 }
 

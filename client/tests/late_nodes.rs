@@ -43,6 +43,26 @@ async fn with_owner_first(keyspace: &str) -> (Vec<FakeServer>, Client) {
 }
 
 #[test]
+async fn a_node_that_returns_without_its_data_gets_no_requests_until_it_is_refilled() {
+    let (servers, client) = with_owner_first("default").await;
+    // A get may be hedged to any node, so these are puts.
+    let asks_owner = async || {
+        let before = servers[0].requests();
+        client.put("k", "v", &patient()).await.is_err() || before < servers[0].requests()
+    };
+    servers[0].set_wounded_vnodes(1 << 16);
+    servers[0].disconnect_all();
+    let mut others = 0;
+    eventually(async || {
+        others = if asks_owner().await { 0 } else { others + 1 };
+        others == 250
+    })
+    .await;
+    servers[0].set_wounded_vnodes(0);
+    eventually(asks_owner).await;
+}
+
+#[test]
 async fn gets_prefer_the_own_rack_until_its_replica_is_silent() {
     let (servers, _) = with_owner_first("default").await;
     servers[0].set_replicas(3);

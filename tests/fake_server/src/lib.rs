@@ -10,7 +10,7 @@ use core::num::NonZeroU16;
 use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -87,6 +87,7 @@ struct Node {
     shards: u16,
     behaviour: Mutex<Behaviour>,
     requests: AtomicU64,
+    wounded_vnodes: AtomicU32,
     /// The requests that were answered, while [`FakeServer::requests_during`] runs.
     log: Mutex<Option<Vec<DataRequest>>>,
     /// The shards that connections have asked for, in order.
@@ -169,6 +170,7 @@ impl FakeServer {
             shards,
             behaviour: Mutex::new(Behaviour::Proper),
             requests: AtomicU64::new(0),
+            wounded_vnodes: AtomicU32::new(0),
             log: Mutex::default(),
             wanted_shards: Mutex::default(),
             is_stopped: AtomicBool::new(false),
@@ -231,6 +233,11 @@ impl FakeServer {
     /// Sets N of the keyspaces `default` and `registers`, for clients that connect later. The default is 1.
     pub fn set_replicas(&self, replicas: u8) {
         self.node.cluster.replicas.store(replicas, Ordering::SeqCst);
+    }
+
+    /// Sets the number of virtual nodes whose data this server reports as lost.
+    pub fn set_wounded_vnodes(&self, count: u32) {
+        self.node.wounded_vnodes.store(count, Ordering::SeqCst);
     }
 
     /// Closes all connections. New ones are still accepted.
@@ -515,12 +522,14 @@ impl Node {
         ];
         let epoch = self.cluster.epoch.load(Ordering::SeqCst);
         let known = lock(&self.cluster.known);
-        TopologyReply::new(epoch, &self.cluster.ring, &keyspaces, |node| {
+        let mut topology = TopologyReply::new(epoch, &self.cluster.ring, &keyspaces, |node| {
             if let Some((client_addr, shards)) = known.get(&node.id) {
                 (node.client_addr, node.shards, node.up) =
                     (Some(Arc::clone(client_addr)), NonZeroU16::new(*shards), true);
             }
-        })
+        });
+        topology.sync.wounded_vnodes = self.wounded_vnodes.load(Ordering::SeqCst);
+        topology
     }
 }
 
