@@ -42,9 +42,9 @@ pub(crate) const HTTP_SPARED_FOR: Duration = Duration::from_secs(1);
 /// The requests that the REST port starts in one turn of its thread. They reach the node in one write, and delay the
 /// requests in progress little.
 pub(crate) const HTTP_TURN_STARTS: usize = 16;
-/// The refusals that the REST port sends in one turn. Up to about three times its capacity, no refusal waits. More would
+/// The refusals that the REST port sends in one turn. Up to about twice its capacity, no refusal waits. More would
 /// take the thread's time from the requests that it serves.
-pub(crate) const HTTP_TURN_REFUSALS: usize = 2 * HTTP_TURN_STARTS;
+pub(crate) const HTTP_TURN_REFUSALS: usize = HTTP_TURN_STARTS;
 /// The most refusals that wait for a turn: one for each connection. Further ones are sent at once.
 pub(crate) const HTTP_REFUSALS_QUEUED_MAX: usize = 2 * REST_PENDING.room;
 /// While requests wait, a batch and a TLS handshake start only once in this many turns.

@@ -7,7 +7,7 @@
 //! | Work | Starts in a turn | Order | Under [overload](super::overload) |
 //! |---|---|---|---|
 //! | requests | 16 | oldest first | further ones are refused |
-//! | refusals | 32 | oldest first | wait |
+//! | refusals | 16 | oldest first | wait |
 //! | batches | one, but in every fourth turn only while requests wait | oldest first | wait |
 //! | TLS handshakes | the same | newest first, because the oldest clients are about to give up | wait |
 //! | connections | any number, but one in 100 ms while requests or refusals wait | oldest first | wait in the kernel |
