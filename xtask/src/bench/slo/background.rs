@@ -3,11 +3,12 @@
 use std::time::{Duration, Instant};
 
 use super::Run;
-use super::events::PREFIXES;
+use super::events::{PREFIXES, has_ended};
 use crate::bench::harness::load_generator::{Background, number};
 use crate::bench::harness::table::{Goal, Row};
 use crate::bench::harness::waiting::pause;
 use crate::bench::report::Report;
+use crate::bench::site::time_row;
 
 /// The highest time of a refill at the fixed rate, as a multiple of that on an idle cluster.
 const REFILL_TIMES_IDLE_MAX: f64 = 5.0;
@@ -21,14 +22,14 @@ impl Run<'_> {
         let mut time = |what: &str, work: fn(&mut Self) -> Result<String, String>| {
             let began = Instant::now();
             let remark = work(self)?;
-            let took = began.elapsed();
-            report.add_row(Row::new(format!("without requests, {what}: {remark}"), took.as_secs_f64(), "s"));
+            let took = has_ended(&remark).then(|| began.elapsed());
+            report.add_row(time_row(format!("without requests, {what}"), took));
             self.remove_leftovers().map(|()| took)
         };
         time("a backup", Run::backup)?;
         time("a scrub", |run| run.job(&["scrub"], run.site.limit))?;
         let refill = time("a refill", Run::wipe)?;
-        if let Some(loaded) = self.loaded_refill {
+        if let Some((loaded, refill)) = self.loaded_refill.zip(refill) {
             let row = Row::new("a refill at the fixed rate, relative to that", loaded.div_duration_f64(refill), "");
             report.add_row(row.with_goal(Goal::AtMost(REFILL_TIMES_IDLE_MAX)));
         }

@@ -108,7 +108,7 @@ impl Run<'_> {
         let longest_turn_millis = self.site.longest_turn_millis();
         let surroundings = Surroundings { floor_p99_millis, host_gaps, longest_turn_millis };
         let band = Band::of(phase, &result, (phase != Phase::Steady).then_some((event_at, event_took)));
-        if phase == Phase::Wipe {
+        if phase == Phase::Wipe && remark.as_deref().is_ok_and(has_ended) {
             self.loaded_refill = Some(event_took);
         }
         self.remove_leftovers()?;
@@ -243,6 +243,11 @@ impl Run<'_> {
             None => format!("**not in sync after {} s**", limit.as_secs()),
         })
     }
+}
+
+/// False for the remark of an event that has not ended within its limit.
+pub(super) fn has_ended(remark: &str) -> bool {
+    !remark.starts_with("**") && !remark.starts_with("cancelled")
 }
 
 /// True if the host has disturbed the latencies. A result with a failed request always counts.
