@@ -40,18 +40,19 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The rate of `--rate`, or else `--rate-percent` of the highest one, which the first call measures.
+    /// The rate of `--rate`, or else `--rate-percent` of the highest one through the same client. The first call
+    /// measures that.
     pub(super) fn fixed_rate(&mut self, report: &mut Report) -> Result<u64, String> {
         if let Some(rate) = self.rate {
             return Ok(rate);
         }
-        let highest = self.highest_rate(READS)?;
-        report.add_row(Row::new("the highest rate of 90 % gets", highest, "/s"));
+        let highest = self.highest_rate(READS, &["--client"])?;
+        report.add_row(Row::new("the highest rate of 90 % gets, through the client", highest, "/s"));
         Ok(*self.rate.insert((highest * f64::from(self.rate_percent) / 100.0).ceil() as u64))
     }
 
     pub(super) fn overload(&mut self, report: &mut Report) -> Result<(), String> {
-        let highest = self.highest_rate(1.0)?;
+        let highest = self.highest_rate(1.0, &[])?;
         report.add_row(Row::new("the highest rate of gets", highest, "/s"));
         let mut step = self.generator.writing("step");
         step.args(["--reads=1", "--factors=2", "--timeout=200ms", "--connections=48", &format!("--rate={highest}")]);
@@ -82,9 +83,9 @@ impl Run<'_> {
         self.site.verify(checks, report)
     }
 
-    fn highest_rate(&self, reads: f64) -> Result<f64, String> {
+    fn highest_rate(&self, reads: f64, flags: &[&str]) -> Result<f64, String> {
         let mut command = self.generator.run(reads, Duration::ZERO, self.phase_time.min(PROBE_TIME_MAX));
-        Ok(rate_of(&without_failures(result_of(command.args(["--connections=48", "--depth=2"]))?)?))
+        Ok(rate_of(&without_failures(result_of(command.args(["--connections=48", "--depth=2"]).args(flags))?)?))
     }
 }
 
