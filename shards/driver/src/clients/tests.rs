@@ -540,9 +540,9 @@ fn a_small_put_to_a_pile_of_siblings_is_charged_for_the_pile() {
         let pile = (1..=siblings).fold(None, |pile, time| {
             let (dot, kind) = (Dot { hlc: Hlc(time), actor: ActorId::from_u64(1) }, SiblingKind::Value(&value));
             let (policy, seen) = (ConflictPolicy::Siblings, VersionVector::default());
-            Some(EncodedObject::put(pile.as_ref(), policy, dot, &seen, kind, &mut BytesMut::new()).unwrap().object)
+            EncodedObject::put(pile.as_ref(), policy, dot, &seen, kind, &mut BytesMut::new()).ok().map(|put| put.object)
         });
-        shard.found = pile.unwrap();
+        shard.found = pile.expect("it is small enough");
         let client = shard.connect();
         shard.turn(client, &frame(1, &put(1)));
         shard.answers_late = true;
