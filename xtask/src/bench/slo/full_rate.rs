@@ -1,6 +1,7 @@
 //! The phases at the highest rate: the load, the overload and the verification.
 //!
 //! They use the load generator's own connections, because the client library would take too much of the shared cores.
+//! Only the highest rate, from which the fixed one follows, goes through the library.
 
 use std::time::Duration;
 
